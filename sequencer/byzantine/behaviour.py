@@ -85,7 +85,7 @@ class Behaviour:
 
     def sign(self, kind: SignatureKind, number: int, digest: Digest) -> bytes:
         """Sign a digest for the view, height or lane position `number` with this validator's key."""
-        signer = self.node.config.signer
+        signer = self.node.config.keys[0].signer
         assert signer is not None
         return signer.sign(
             compute_signing_bytes(self.node.config.genesis.chain_id, self.committee.epoch, kind, number, digest)

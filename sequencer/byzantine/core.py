@@ -32,8 +32,8 @@ class ByzantineCore:
     ) -> None:
         """Apply `behaviours` in order. They treat all validators other than `accomplices` as correct."""
         config = replica.config
-        assert config.index is not None
-        self.index = config.index
+        assert replica.membership.index is not None
+        self.index = replica.membership.index
         self.replica = replica
         self.config = config
         self.adversary = Adversary(accomplices | {self.index})

@@ -55,6 +55,6 @@ class StaleReplayer(Behaviour):
             return replace(message, epoch=message.epoch + 1)
         kind = SignatureKind(message.kind)
         signed = compute_signing_bytes(self.draw_digest(), message.epoch, kind, message.view, message.digest)
-        signer = self.node.config.signer
+        signer = self.node.config.keys[0].signer
         assert signer is not None
         return replace(message, signature=signer.sign(signed))

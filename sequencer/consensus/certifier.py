@@ -119,8 +119,20 @@ class CommitmentCertifier:
         return len(self._uncertified) >= self._parameters.max_uncertified_commitments
 
     def get_certifiers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
-        """Return the signers and height of the latest certificate, or ((), 0) if there is none."""
-        return ((), 0) if self.certificate is None else (self.certificate.signers, self.certificate.height)
+        """Return the signers and height of the latest certificate, or ((), 0) if this epoch has none."""
+        certificate = self.certificate
+        if certificate is None or certificate.epoch != self._committee.epoch:
+            return (), 0
+        return certificate.signers, certificate.height
+
+    def start_epoch(
+        self, committee: Committee, own_index: ValidatorIndex | None, signer: Signer | None, start_height: Height
+    ) -> None:
+        """Name the epoch that recovery has reached. Call this before `start`. Earlier checkpoints need no vote (E5)."""
+        self._committee, self._own_index = committee, own_index
+        self._signer = signer if self.alarm is None else None
+        self._votes = [{} for _ in committee.validators]
+        self._uncertified = [height for height in self._uncertified if height > start_height]
 
     def stop(self) -> None:
         """Stop signing permanently."""
@@ -139,7 +151,7 @@ class CommitmentCertifier:
         self._record_result(executed)
         self._compare_ahead()
 
-    def on_restored(self, height: Height, digest: Digest) -> None:
+    def on_restored(self, height: Height, digest: Digest, is_closing: bool = False) -> None:
         """Record the commitment of the snapshot from which execution starts (D1, R2).
 
         Raises:
@@ -149,6 +161,8 @@ class CommitmentCertifier:
             raise InvariantViolation(f"the commitment of snapshot {height} differs from the signed one (D1)")
         self._executed = height
         self._local_digests[height] = digest
+        if is_closing and height > self.certified_height:  # No later checkpoint will cover this one.
+            self._uncertified.append(height)
         self._compare_ahead()
 
     def start(self) -> None:
@@ -199,6 +213,13 @@ class CommitmentCertifier:
         certificate.verify(self._chain_id, self._committee, self._verifier)
         self._accept(certificate)
 
+    def on_verified(self, certificate: CommitmentCertificate) -> None:
+        """Compare an authenticated certificate with the local result, and adopt it if it is the newest."""
+        if certificate.height > self.certified_height:
+            self._accept(certificate)
+        else:
+            self._compare(certificate)
+
     def send_recent(self, peer: ValidatorIndex) -> None:
         """Send the latest certificate and this validator's uncertified votes to a newly connected peer (F5)."""
         if self.certificate is not None:
@@ -224,7 +245,7 @@ class CommitmentCertifier:
         if signer < len(self._votes) and height in self._votes[signer]:
             conflicts.append(SignedDigest(_KIND, signed.epoch, signer, height, *self._votes[signer][height]))
         stored = self.certificate
-        if stored is not None and stored.height == height and signer in stored.signers:
+        if stored is not None and (stored.epoch, stored.height) == (signed.epoch, height) and signer in stored.signers:
             signature = stored.signatures[stored.signers.index(signer)]
             conflicts.append(SignedDigest(_KIND, stored.epoch, signer, height, stored.digest, signature))
         return [other for other in conflicts if other.digest != signed.digest]

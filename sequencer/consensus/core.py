@@ -33,7 +33,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.committee import Committee
-from sequencer.types.effects import Effect, OutputQueue, Send
+from sequencer.types.effects import Broadcast, Effect, OutputQueue, Send
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, BlockHeaders, GetBlockHeaders, GetCertificates
@@ -105,8 +105,8 @@ class Consensus:
 
     @property
     def head(self) -> BlockHeader:
-        """The newest finalized header whose ancestors are all known."""
-        return self._state.tree.head
+        """The newest finalized header whose ancestors are all known. It never passes the closing block (E4)."""
+        return self._state.finality.closing or self._state.tree.head
 
     def is_due(self, now: Instant) -> bool:
         """Return whether the passage of time may allow a vote, a proposal or a fetch (V7, P4).
@@ -141,7 +141,11 @@ class Consensus:
     def get_finalizers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
         """Return the signers and height of the newest finalization, or ((), 0) if it or its header is missing."""
         certificate, header = self._state.finality.certificate, self._state.tree.get(self._state.finality.digest)
-        return ((), 0) if certificate is None or header is None else (certificate.signers, header.height)
+        return ((), 0) if certificate is None or header is None else (certificate.signers, self._clamp(header))
+
+    def _clamp(self, header: BlockHeader) -> Height:
+        """Return the header's height, unless it follows the closing block and therefore belongs to no stored block."""
+        return self.head.height if header.is_suffix else header.height
 
     def freeze_cut(self, is_halted: bool, is_lagging: bool) -> bool:
         """Propose only empty blocks while either flag is set. Return whether the setting changed.
@@ -324,11 +328,22 @@ class Consensus:
         while view != state.view:
             view = state.view
             self._view_change.extend_finalized_chain(now)
+            self._stop_if_closed()
             self._leader.start_timeout_if_work(now)
             self._leader.try_propose(now)
             self._voter.try_notarize(now)
             self._voter.follow_leader_nullify(now)
         state.effects.extend(state.fetcher.poll(now.mono_ms))
+
+    def _stop_if_closed(self) -> None:
+        """Stop voting once the closing block is provably final, and pass the proof on to those who still vote (E4).
+
+        Further blocks would only lengthen the chain of headers that a lagging validator has to fetch.
+        """
+        state = self._state
+        if state.signer.can_sign and (proof := state.finality.closing_proof) is not None:
+            state.signer.stop()
+            state.effects.append(Broadcast(proof))
 
     def _accept_justification(self, proposal: Proposal, now: Instant) -> None:
         """Apply a proposal's certificates one by one. Those before an invalid one still take effect (F2)."""

@@ -1,6 +1,6 @@
 """Verify, store and spread evidence of validator misbehaviour (X1-X7).
 
-Evidence proves that a validator equivocated or signed an invalid object, and it can be verified with the genesis alone.
+Evidence proves that a validator equivocated or signed an invalid object. It is verified with its epoch's committee.
 The replica passes in candidates from its own components and evidence from peers.
 
 An equivocator may send its two messages to different nodes. A node therefore also reports a lone signature that
@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, UnknownEpochError, VerificationError
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.effects import BanPeer, Broadcast, Effect, Send, StoreEvidence
 from sequencer.types.evidence import (
     Evidence,
@@ -28,7 +29,7 @@ from sequencer.types.evidence import (
 )
 from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import EvidenceMessage
-from sequencer.types.primitives import Instant, TableBounds, ValidatorIndex
+from sequencer.types.primitives import Epoch, Instant, TableBounds, ValidatorId, ValidatorIndex
 from sequencer.types.signing import SignatureKind
 
 MAX_EVIDENCE_PER_KIND = 4
@@ -52,7 +53,7 @@ _VOTE_KINDS = (
 
 EvidenceCandidate = Evidence | SignedDigest
 """Unverified evidence, or a lone signature that disagrees with this node's data."""
-OffenceKey = tuple[EvidenceKind, ValidatorIndex, int, str]
+OffenceKey = tuple[EvidenceKind, bytes, Epoch, int, str]
 
 
 class EvidencePool:
@@ -65,9 +66,13 @@ class EvidencePool:
         verifier: Verifier,
         stored: Iterable[Evidence],
         on_fork: Callable[[ValidatorIndex], None],
+        committees: CommitteeSource | None = None,
+        epoch: Epoch = 0,
     ) -> None:
-        """Load the `stored` evidence. `on_fork` is called with each validator proven to have forked its lane (X5)."""
+        """Load the `stored` evidence. `on_fork` is called with each validator that forks its lane in `epoch` (X5)."""
         self._genesis = genesis
+        self._committees = committees or genesis
+        self._epoch = epoch
         self._own_index = own_index
         self._verifier = verifier
         self._on_fork = on_fork
@@ -90,7 +95,7 @@ class EvidencePool:
 
     def get_bounds(self) -> TableBounds:
         """Return the largest amount of evidence against one validator, and its limit (I11)."""
-        counts = Counter(evidence.signer for evidence in self._held.values())
+        counts = Counter(key[1] for key in self._held)
         kinds = len(EvidenceKind) - 1
         bound = kinds * MAX_EVIDENCE_PER_KIND + MAX_INVALID_OBJECTS_PER_SIGNER
         return {"evidence_per_signer": (max(counts.values(), default=0), bound)}
@@ -105,7 +110,7 @@ class EvidencePool:
                 effects.extend(self._verify_and_publish(candidate))
         return effects
 
-    def on_evidence(self, peer: ValidatorIndex, message: EvidenceMessage) -> list[Effect]:
+    def on_evidence(self, peer: ValidatorId, message: EvidenceMessage) -> list[Effect]:
         """Store and relay new evidence from a peer (B20).
 
         Raises:
@@ -116,7 +121,7 @@ class EvidencePool:
         if not self._is_wanted(evidence):
             return []
         try:
-            evidence.verify(self._genesis, self._verifier)
+            evidence.verify(self._genesis, self._verifier, self._committees)
         except VerificationError as error:
             raise PeerError(f"validator {peer} sent invalid evidence: {error}") from None
         effects = self._store(evidence)
@@ -144,7 +149,7 @@ class EvidencePool:
             effects.extend(self._verify_and_publish(found))
         return effects
 
-    def on_connected(self, peer: ValidatorIndex) -> list[Effect]:
+    def on_connected(self, peer: ValidatorId) -> list[Effect]:
         """Return the effects that send recent evidence to a newly connected peer."""
         small = [evidence for evidence in self.held if len(encode_evidence(evidence)) <= MAX_RELAYED_EVIDENCE_BYTES]
         newest = small[-MAX_EVIDENCE_ON_CONNECT:]
@@ -152,7 +157,7 @@ class EvidencePool:
 
     def _is_authentic(self, signed: SignedDigest) -> bool:
         try:
-            committee = self._genesis.get_committee(signed.epoch)
+            committee = self._committees.get_committee(signed.epoch)
         except UnknownEpochError:
             return False
         return signed.has_valid_signature(self._genesis.chain_id, committee, self._verifier)
@@ -161,7 +166,7 @@ class EvidencePool:
         if not self._is_wanted(evidence):
             return
         try:
-            evidence.verify(self._genesis, self._verifier)
+            evidence.verify(self._genesis, self._verifier, self._committees)
         except VerificationError:
             self.corrupt += 1
         else:
@@ -174,7 +179,7 @@ class EvidencePool:
             return []
         try:
             # Verify the encoded form, because peers ban a node that sends evidence they cannot decode.
-            decode_evidence(encode_evidence(evidence)).verify(self._genesis, self._verifier)
+            decode_evidence(encode_evidence(evidence)).verify(self._genesis, self._verifier, self._committees)
         except DecodeError:
             self.undecodable += 1
             return []
@@ -189,13 +194,16 @@ class EvidencePool:
         return [StoreEvidence(evidence)]
 
     def _add(self, evidence: Evidence) -> None:
-        self._held[_make_key(evidence)] = evidence
-        if evidence.kind is EvidenceKind.DOUBLE_BATCH:
+        self._held[self._make_key(evidence)] = evidence
+        if evidence.kind is EvidenceKind.DOUBLE_BATCH and evidence.epoch == self._epoch:
             self._on_fork(evidence.signer)
 
     def _is_wanted(self, evidence: Evidence) -> bool:
-        """Return whether the evidence is new and within its signer's limit."""
-        key = _make_key(evidence)
+        """Return whether the evidence is new, from a known epoch and within its signer's limit."""
+        try:
+            key = self._make_key(evidence)
+        except UnknownEpochError:
+            return False
         if key in self._held:
             return False
         is_invalid_object = evidence.kind is EvidenceKind.INVALID_OBJECT
@@ -219,7 +227,8 @@ class EvidencePool:
         is_peer = signed.signer != self._own_index
         return [BanPeer(signed.signer, f"invalid signature on a vote in view {signed.number}")] if is_peer else []
 
-
-def _make_key(evidence: Evidence) -> OffenceKey:
-    """Identify an offence. The type distinguishes an invalid proposal from an invalid batch with the same number."""
-    return (evidence.kind, evidence.signer, evidence.number, type(evidence).__name__)
+    def _make_key(self, evidence: Evidence) -> OffenceKey:
+        """Identify an offence. The type distinguishes an invalid proposal from a batch with the same number."""
+        validators = self._committees.get_committee(evidence.epoch).validators
+        public_key = validators[evidence.signer].public_key if evidence.signer < len(validators) else b""
+        return (evidence.kind, public_key, evidence.epoch, evidence.number, type(evidence).__name__)

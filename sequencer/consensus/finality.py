@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from sequencer.codec import U64_MAX
 from sequencer.consensus.block_tree import MAX_UNFINALIZED_HEADERS, BlockTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.effects import OutputQueue
@@ -24,9 +25,11 @@ class Anchor:
     finalized: BlockHeader
     """The newest block with a known finalization. It may be above or below the head."""
     finalization: Certificate | None
-    """The certificate of `finalized`. It is None at genesis and may be None after state sync."""
+    """The certificate of `finalized`. It is None in view 0 and may be None after state sync."""
     headers: tuple[BlockHeader, ...] = ()
     """Unfinalized headers that this validator voted for."""
+    closing_time_ms: int = U64_MAX
+    """The first block with at least this timestamp closes the epoch (E3)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,13 @@ class FinalityTracker:
         self._missing: Digest | None = None
         """The ancestor last found missing, cached to avoid walking the chain on every event."""
         self.output: OutputQueue[FinalizedHeader] = OutputQueue()
+        self.closing = anchor.head if anchor.head.is_closing else None
+        """The epoch's closing block once it is final. Its descendants are not output (E4)."""
+
+    @property
+    def closing_proof(self) -> Certificate | None:
+        """The finalization of the closing block or of a descendant, once that block is known to be final."""
+        return self.certificate if self.closing is not None and self.view >= self.closing.view else None
 
     @property
     def is_chain_complete(self) -> bool:
@@ -88,7 +98,7 @@ class FinalityTracker:
         if self._missing is not None:
             return self._missing
         for header in self.tree.finalize(self.digest):
-            self.output.append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
+            self._append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
         self._pending_certificates.clear()
         self.tree.prune(self.view)
         return None
@@ -106,4 +116,11 @@ class FinalityTracker:
             return
         self._missing = None
         for header in self.tree.finalize(digest):
-            self.output.append(last if header.digest == digest else FinalizedHeader(header, None))
+            self._append(last if header.digest == digest else FinalizedHeader(header, None))
+
+    def _append(self, finalized: FinalizedHeader) -> None:
+        # mutant: suffix_executed
+        if self.closing is None:
+            self.output.append(finalized)
+            if finalized.header.is_closing:
+                self.closing = finalized.header

@@ -19,7 +19,7 @@ from sequencer.consensus.equivocation import inspect_proposal
 from sequencer.consensus.state import ConsensusState
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.consensus.voter import Voter
-from sequencer.types.block import BlockHeader, Proposal
+from sequencer.types.block import BlockHeader, Proposal, compute_flags
 from sequencer.types.effects import Broadcast
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, View
@@ -148,17 +148,20 @@ class Leader:
     def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
         """Choose the cut, then propose it or set the proposal timer (P2, P4)."""
         state, cut = self._state, parent_header.cut
-        if not state.is_cut_frozen:
+        is_suffix = parent_header.is_closing or parent_header.is_suffix
+        if not (state.is_cut_frozen or is_suffix):
             limits = state.availability.get_lane_limits(parent_header.height).proposing
             if not state.is_stable:
                 # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
                 limits = (1,) * len(limits)
             cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
-        due_ms = self._compute_proposal_time(parent_header, cut)
+        due_ms = now.mono_ms if is_suffix else self._compute_proposal_time(parent_header, cut)
         if now.mono_ms < due_ms:
             state.clock.propose_ms = due_ms
         else:
-            self._propose(record, parent, make_header(parent_header, cut, parent, state.view, now), now)
+            header = make_header(parent_header, cut, parent, state.view, now)
+            flags = compute_flags(parent_header, header.time_ms, state.closing_time_ms)
+            self._propose(record, parent, replace(header, flags=flags), now)
 
     def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:
         """Return the monotonic time in ms at which to propose `cut`. An empty block waits for `idle_ms` (P4)."""

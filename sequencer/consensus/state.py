@@ -90,6 +90,7 @@ class ConsensusState:
         self.signer = signer
         self.verifier = verifier
         self.availability = availability
+        self.closing_time_ms = anchor.closing_time_ms
         self.finality = FinalityTracker(anchor, parameters.retain_heights)
         self.tree: BlockTree = self.finality.tree
         self.fetcher = HeaderFetcher(parameters.fetch_retry_ms)
@@ -209,7 +210,7 @@ class ConsensusState:
 
     def _send_request(self, peer: ValidatorIndex, low: View, high: View) -> None:
         self.counters.certificate_requests += 1
-        self.effects.append(Send(peer, GetCertificates(low, high)))
+        self.effects.append(Send(peer, GetCertificates(low, high, self.committee.epoch)))
 
     @property
     def retry_ms(self) -> int:

@@ -64,6 +64,9 @@ class Voter:
         parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
         if parent is None:
             return rules.Wait("header of the parent")
+        result = rules.check_epoch_end(header, parent, state.closing_time_ms)
+        if not isinstance(result, rules.Accept):
+            return result
         result = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
         if isinstance(result, rules.Reject) and result.rule == "V5" and state.record.proposal is not None:
             report_invalid_cut(state, state.record.proposal, parent)
@@ -75,6 +78,7 @@ class Voter:
         if (
             not state.inclusion.is_enabled
             or state.is_cut_frozen
+            or header.is_suffix
             or not state.is_stable
             or state.leader == state.own_index
         ):

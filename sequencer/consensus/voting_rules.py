@@ -17,7 +17,7 @@ from sequencer.consensus.availability import Availability
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import PeerError
-from sequencer.types.block import BlockHeader, Proposal
+from sequencer.types.block import FLAG_OPTIMISTIC, BlockHeader, Proposal, compute_flags
 from sequencer.types.committee import Committee
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Cut, Digest, Instant, LaneLimits, Tip, ValidatorIndex, View
@@ -125,9 +125,9 @@ def check_parent_certified(
     finalized_digest: Digest,
     get_record: Callable[[View], ViewRecord | None],
 ) -> RuleResult:
-    """Require a notarized or finalized parent, a nullification of each skipped view (V3), and no flags (V9)."""
+    """Require a notarized or finalized parent, a nullification of each skipped view (V3), no reserved flag (V9)."""
     # mutant: unknown_flags
-    if header.flags:
+    if header.flags & FLAG_OPTIMISTIC:
         return Reject("V9")
     if not finalized_view <= header.parent_view < header.view:
         return Reject("V3")
@@ -145,6 +145,14 @@ def check_parent_certified(
         if record is None or record.get_certificate(VoteKind.NULLIFY) is None:
             return Wait(f"nullification of view {skipped}")
     return Accept()
+
+
+def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: int) -> RuleResult:
+    """Require the flag of a closing block or of its descendants, which must not add batches (E3, E4)."""
+    # mutant: closing_flag_unchecked
+    if header.flags & ~FLAG_OPTIMISTIC != compute_flags(parent, header.time_ms, closing_time_ms):
+        return Reject("E3")
+    return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()
 
 
 def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:

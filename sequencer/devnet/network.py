@@ -129,7 +129,10 @@ def _make_keys(root: bytes, name: str) -> NodeKeys:
 
 def _make_validator(name: str, keys: NodeKeys) -> GenesisValidator:
     assert keys.consensus is not None
-    return GenesisValidator(name, Ed25519Signer(keys.consensus).public_key, 1, **compute_peer_ids(keys))
+    hosts = compute_peer_ids(keys)
+    return GenesisValidator(
+        name, Ed25519Signer(keys.consensus).public_key, 1, hosts["votes"], hosts["data"], hosts["open"]
+    )
 
 
 def _make_rollups(

@@ -19,14 +19,13 @@ from sequencer.interop.attestation_pool import MAX_VOTES_PER_BUNDLE, Attestation
 from sequencer.interop.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
 from sequencer.interop.client_session import ClientSession
 from sequencer.interop.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
-from sequencer.mempool.mempool import AddToLane
 from sequencer.types.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.types.effects import CallClient, PublishExecutorVotes
 from sequencer.types.events import ClientResponded
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem
-from sequencer.types.primitives import Instant, TableBounds, ValidatorIndex
+from sequencer.types.primitives import Instant, TableBounds
 
 
 class AttestationExchange:
@@ -36,27 +35,27 @@ class AttestationExchange:
         self,
         genesis: Genesis,
         verifier: Verifier,
-        own_index: ValidatorIndex | None,
+        has_validator_keys: bool,
         identity: ExecutorIdentity | None,
         engine: ExecutionEngine,
-        add_to_lane: AddToLane | None,
+        inclusion: RankedInclusion,
     ) -> None:
         self._genesis = genesis
         self._engine = engine
-        self._is_listening = bool(genesis.item_rules.executor_sets) and not (own_index is None and identity is None)
+        self._is_listening = bool(genesis.item_rules.executor_sets) and (has_validator_keys or identity is not None)
         own_rollup = None if identity is None else identity.rollup
-        self._pool = AttestationPool(genesis, verifier, engine, own_rollup, own_index is not None)
-        self._inclusion = RankedInclusion(own_index, genesis.get_committee(engine.header.epoch).size, add_to_lane)
+        self._pool = AttestationPool(genesis, verifier, engine, own_rollup, has_validator_keys)
+        self._inclusion = inclusion
         self._attester = None if identity is None else Attester(identity, genesis, engine)
         self._state_changed = True
 
-    def rebind(self, engine: ExecutionEngine, add_to_lane: AddToLane | None) -> None:
-        """Switch to the engine and lane that were rebuilt after state sync (R2)."""
-        self._engine = engine
-        self._pool.rebind(engine)
-        self._inclusion.rebind(add_to_lane)
-        if self._attester is not None:
-            self._attester.rebind(engine)
+    def rebind(self, engine: ExecutionEngine) -> None:
+        """Switch to the engine of a snapshot, or offer the certificates to the lane of a new epoch (R2, E5)."""
+        if engine is not self._engine:
+            self._engine = engine
+            self._pool.rebind(engine)
+            if self._attester is not None:
+                self._attester.rebind(engine)
         self._state_changed = True
 
     def get_status(self) -> ExecutorStatus | None:

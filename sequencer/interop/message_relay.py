@@ -19,7 +19,6 @@ from typing import Protocol
 
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.interop.ranked_inclusion import InclusionCandidate, RankedInclusion
-from sequencer.mempool.mempool import AddToLane
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.effects import PublishItems
 from sequencer.types.item import CheckedItem
@@ -92,10 +91,10 @@ class MessageRelay:
             "deliveries_included": self._inclusion.included,
         }
 
-    def rebind(self, outboxes: Outboxes, add_to_lane: AddToLane | None) -> None:
-        """Switch to the state and lane that were rebuilt after state sync (R2)."""
+    def rebind(self, outboxes: Outboxes) -> None:
+        """Switch to the state of a snapshot or of a new epoch (R2, E5)."""
         self._outboxes = outboxes
-        self._inclusion.rebind(add_to_lane)
+        self._state_changed = True
         self._local.clear()
 
     def on_gossiped(self, checked: Sequence[CheckedItem]) -> None:

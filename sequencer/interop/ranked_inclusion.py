@@ -93,9 +93,10 @@ class RankedInclusion:
         """The number of tracked items."""
         return len(self._turns)
 
-    def rebind(self, add_to_lane: AddToLane | None) -> None:
-        """Switch to the lane rebuilt after state sync. Items queued in the old lane become eligible again (R2)."""
-        self._add_to_lane = add_to_lane
+    def rebind(self, own_index: ValidatorIndex | None, committee_size: int, add_to_lane: AddToLane | None) -> None:
+        """Switch to the lane of a snapshot or of a new epoch. Items in the old lanes become eligible again (R2, E5)."""
+        self._own_index, self._committee_size, self._add_to_lane = own_index, committee_size, add_to_lane
+        self._seen.clear()
         self._turns.clear()
 
     def include(self, candidates: Iterable[InclusionCandidate], height: Height, now: Instant) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from sequencer.types.effects import Send
 from sequencer.types.peer_messages import MAX_BATCHES_PER_RESPONSE, GetBatches
-from sequencer.types.primitives import Position, Tip, ValidatorIndex
+from sequencer.types.primitives import Epoch, Position, Tip, ValidatorIndex
 
 MAX_BATCH_FETCHES = 64
 """Limit on concurrent fetches. The caller must repeat a request that did not fit."""
@@ -68,8 +68,9 @@ class BatchFetcher:
     A batch is requested at most once per `retry_ms`, even if several fetches need it (I14).
     """
 
-    def __init__(self, retry_ms: int) -> None:
+    def __init__(self, retry_ms: int, epoch: Epoch = 0) -> None:
         self._retry_ms = retry_ms
+        self._epoch = epoch
         self._fetches: OrderedDict[tuple[ValidatorIndex, Tip], _BatchFetch] = OrderedDict()
         self._last_responsive: dict[ValidatorIndex, tuple[ValidatorIndex, ...]] = {}
         """Per lane, the peers that completed the last fetch for delivery. The next one tries them first."""
@@ -204,7 +205,7 @@ class BatchFetcher:
         fetch.due_ms = now_ms + self._retry_ms
         self.postponed += len(candidates) - len(fetch.peers)
         load.update(fetch.peers)
-        request = GetBatches(lane, missing.digest, _compute_low(fetch), missing.position)
+        request = GetBatches(lane, missing.digest, _compute_low(fetch), missing.position, self._epoch)
         return [Send(peer, request) for peer in fetch.peers]
 
 

@@ -81,9 +81,10 @@ class Lanes:
         `is_optimistic` lets it propose tips before they are supported (P2). `has_vote_log` is False on observers.
         """
         self._parameters = parameters
+        self._epoch = committee.epoch
         self._own_index = own_index
         self._state = LanesState(committee, cut, has_vote_log and own_index is not None)
-        self._fetcher = BatchFetcher(parameters.fetch_retry_ms)
+        self._fetcher = BatchFetcher(parameters.fetch_retry_ms, committee.epoch)
         self._reputation = LaneReputation(committee)
         self._spam = spam or make_spam_window(0, parameters, committee.size)
         self._tips = TipSelector(self._state, self._reputation, parameters, own_index, is_optimistic)
@@ -114,6 +115,11 @@ class Lanes:
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return the header recorded at the lane and position of `signed`, if any."""
         return self._state.fork_detector.find_conflicts(signed)
+
+    def list_unfinalized(self, index: ValidatorIndex) -> list[Batch]:
+        """Return a lane's batches above its finalized position, oldest first."""
+        lane = self._state.lanes[index]
+        return lane.get_chain(lane.top, lane.floor.position) or []
 
     # Availability
 
@@ -340,12 +346,12 @@ class Lanes:
         self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
         self._reported_floors = self._state.get_floors()
         # mutant: have_before_persist.1
-        self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late)))
+        self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late, self._epoch)))
 
     def make_full_have(self) -> Have:
         """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
         entries = tuple(self._make_entry(index) for index, lane in enumerate(self._state.lanes) if lane.chain)
-        return Have(entries if self._own_index is not None else (), self._state.get_floors(), ())
+        return Have(entries if self._own_index is not None else (), self._state.get_floors(), (), self._epoch)
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""

@@ -49,8 +49,12 @@ class ItemClass(enum.IntEnum):
 class SpamWindow:
     """Item counts per lane and class for the most recently executed blocks."""
 
-    def __init__(self, base: Height, lag: int, max_advance: int, lanes: int) -> None:
-        """Start recording after height `base`. A block's window ends `lag` heights below its parent."""
+    def __init__(self, base: Height, lag: int, max_advance: int, lanes: int, epoch_start: Height = 0) -> None:
+        """Start recording after height `base`.
+
+        A block's window ends `lag` heights below its parent and lies above `epoch_start`, where the lanes began.
+        """
+        self._epoch_start = epoch_start
         self._lag = lag
         self._max_advance = max_advance
         self._lanes = lanes
@@ -90,10 +94,10 @@ class SpamWindow:
         if it has yet to execute the window, and skips the rule if the window predates its snapshot.
         """
         last = parent - self._lag
-        first = max(1, last - WINDOW_BLOCKS + 1)
+        first = max(self._epoch_start + 1, last - WINDOW_BLOCKS + 1)
         throttled = (THROTTLED_ADVANCE,) * self._lanes
         unthrottled = (self._max_advance,) * self._lanes
-        if last < 1:
+        if last <= self._epoch_start:
             return LaneLimits(unthrottled, unthrottled)
         if last > self.executed:
             return LaneLimits(throttled, None)
@@ -119,6 +123,6 @@ def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemClass]], lane: ValidatorI
     return SPAM_DIVISOR * useless > total
 
 
-def make_spam_window(base: Height, parameters: Parameters, lanes: int) -> SpamWindow:
+def make_spam_window(base: Height, parameters: Parameters, lanes: int, epoch_start: Height = 0) -> SpamWindow:
     """Return an empty window that starts recording after height `base`."""
-    return SpamWindow(base, parameters.max_delivery_lag, parameters.max_lane_advance, lanes)
+    return SpamWindow(base, parameters.max_delivery_lag, parameters.max_lane_advance, lanes, epoch_start)

@@ -24,7 +24,7 @@ class GasPacer:
     """Limits the expected gas of a node's backlog to its share of the budget that was left after the latest block."""
 
     def __init__(self, committee_size: int) -> None:
-        self._committee_size = committee_size
+        self.committee_size = committee_size
         self._backlog_intrinsic = 0
         self._backlog_declared = 0
         self._recently_declared = 0
@@ -51,4 +51,4 @@ class GasPacer:
         declared = PRIOR_GAS + self._recently_declared
         used = min(declared, PRIOR_GAS + SAFETY_FACTOR * self._recently_used)
         expected = self._backlog_intrinsic + self._backlog_declared * used // declared
-        return expected * self._committee_size < available_gas
+        return expected * self.committee_size < available_gas

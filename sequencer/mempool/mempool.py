@@ -272,10 +272,11 @@ class Mempool:
             if entry is not None:
                 entry.stage = EntryStage.BATCHED
 
-    def restore(self, checked: Sequence[CheckedItem], now: Instant) -> None:
+    def restore(self, checked: Sequence[CheckedItem], now: Instant, *, is_batched: bool = True) -> None:
         """Track the transactions of an unexecuted batch that this validator created before a restart (O5).
 
-        They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice.
+        They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice. If the
+        batch belongs to an epoch that has ended, `is_batched` is false and they enter the lane again (E5).
         """
         for signed in checked:
             if not isinstance(signed, ClientItem) or signed.id in self._entries:
@@ -283,7 +284,8 @@ class Mempool:
             entry = self._make_entry(signed, now, is_gossiped=False)
             queues = self._get_queues(entry)
             if not self._queues.is_full_for(entry) and self._check(entry, queues) is None:
-                entry.stage = EntryStage.BATCHED
+                if is_batched:
+                    entry.stage = EntryStage.BATCHED
                 self._insert(entry, queues, now)
 
     def on_finalized(self, height: Height, now: Instant) -> None:
@@ -388,12 +390,24 @@ class Mempool:
             self._responses.on_batched(entry.id)  # Another lane ordered it before this one batched it.
         self._remove(entry)
 
-    def rebind(self, accounts: AccountState, add_to_lane: AddToLane | None) -> None:
-        """Switch to the state and lane built from a snapshot. Call `on_snapshot_installed` next."""
-        self._accounts, self._add_to_lane = accounts, add_to_lane
+    def rebind(
+        self,
+        committee_size: int,
+        own_index: ValidatorIndex | None,
+        accounts: AccountState,
+        add_to_lane: AddToLane | None,
+    ) -> None:
+        """Switch to the state and lane of a snapshot or of a new epoch. Call `resume` next."""
+        self._committee_size = self._pacer.committee_size = committee_size
+        self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
 
-    def on_snapshot_installed(self, now: Instant) -> None:
-        """Drop the transactions that the snapshot has consumed, and requeue those in the previous lane (R2)."""
+    def resume(self, now: Instant) -> None:
+        """Drop the transactions that the new state has consumed, and requeue those in the previous lane (R2, E5)."""
+        if self._add_to_lane is None and self._is_gossip_enabled:  # A validator that has left passes them on.
+            for entry in self._entries.values():
+                if entry.gossip_ms is None or entry.stage is not EntryStage.HELD:
+                    entry.gossip_ms = now.mono_ms
+                self._add_timer(self._by_time, entry.gossip_ms, entry)
         in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
         self.on_executed(tuple(self._channels), in_lane, self._accounts.height, now)
 

@@ -64,6 +64,7 @@ from sequencer.rpc.server import serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
 from sequencer.types.genesis import Genesis
+from sequencer.types.private_keys import PrivateKeys
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -125,7 +126,7 @@ async def run_node(
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
             recorder = WireRecorder(wire_log, [validator.name for validator in home.genesis.validators])
         try:
-            replica = await _load_replica(home, index, store)
+            replica = await _load_replica(home, store)
             network = make_network(replace(make_network_config(home, index), log_warning=log.warning))
             await _run_services(home, rpc, store, replica, network, log, recorder, get_time_ns, task_status)
         except* (StoreError, InvariantViolation) as failures:
@@ -168,14 +169,13 @@ def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
     return VerdictGossip(network, partial(falsify_votes, home.genesis.chain_id, identity))
 
 
-async def _load_replica(home: Home, index: int | None, store: NodeStore) -> Replica:
+async def _load_replica(home: Home, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
     executor = find_executor_identity(home)
     config = ReplicaConfig(
         home.genesis,
-        index,
-        None if index is None or home.keys.consensus is None else Ed25519Signer(home.keys.consensus),
+        () if home.keys.consensus is None else (PrivateKeys(Ed25519Signer(home.keys.consensus)),),
         verify_ed25519,
         home.config.validator.lane,
         home.config.p2p.gossip,

@@ -6,6 +6,7 @@ The production node and the simulator drive the same `Replica`.
 * `step_loop` then runs the components to a fixed point and collects their effects.
 * `config`, `recovery` and `components` build the replica from its stored state.
 * `item_checks` and `pipeline` validate and execute finalized blocks.
+* `epoch_end` decides when the replica rebuilds its components for the next epoch.
 * `snapshot_installer` switches to a snapshot downloaded from peers.
 * `statistics` reports status, counters and table sizes.
 """

@@ -1,7 +1,8 @@
 """Construct a replica's components from its stored state and wire them together.
 
-`Replica` does this at startup, and again after state sync has installed a snapshot. The second time, components that do
-not depend on the chain position, such as the mempool and the peer table, are carried over.
+`Replica` does this at startup, and again for each new epoch and after state sync has installed a snapshot. Components
+that do not depend on the chain position, such as the mempool and the peer table, are then carried over. These know
+peers by their ids. The components of one epoch know them by their indices in its committee.
 
 A lane is one validator's hash chain of batches. Executors are dedicated nodes that run an external rollup in place of
 the validators. An observer is a validator that lost its record of signed votes and no longer signs. A node raises the
@@ -11,39 +12,48 @@ alarm and stops signing when it detects a safety violation.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.consensus.core import Consensus
 from sequencer.consensus.evidence_pool import EvidencePool
+from sequencer.consensus.finality import Anchor
+from sequencer.consensus.l1_certifier import L1Certifier
 from sequencer.consensus.rollback import ROLLBACK_REASON, RollbackDetector
 from sequencer.consensus.vote_signer import VoteSigner
-from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.errors import UnknownEpochError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
 from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
 from sequencer.interop.ranked_inclusion import RankedInclusion
 from sequencer.lanes.lanes import Lanes
 from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
-from sequencer.mempool.mempool import AddToLane, Mempool
+from sequencer.light.follower import CommitteeFollower
+from sequencer.mempool.mempool import Mempool
 from sequencer.mempool.screening import ItemScreen
 from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.epoch_end import EpochEnd
 from sequencer.replica.item_checks import ItemChecks
 from sequencer.replica.pipeline import ExecutionPipeline, classify_items
-from sequencer.replica.recovery import recover
+from sequencer.replica.recovery import find_own_tip, recover, select_epochs
 from sequencer.replica.snapshot_installer import SnapshotInstaller
+from sequencer.replica.snapshot_schedule import SnapshotSchedule
 from sequencer.sync.block_sync import BlockSync
-from sequencer.sync.peer_rotation import PeerRotation
+from sequencer.sync.epoch_sync import EpochSync
 from sequencer.sync.servers import BlockServer, SnapshotServer
 from sequencer.sync.state_sync import SnapshotNeed, StateSync
-from sequencer.types.batch import decode_payload
+from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.effects import Broadcast, PersistVote
+from sequencer.types.committee import Committee
+from sequencer.types.effects import BanPeer, Broadcast, Effect, PersistVote, Send
+from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.peer_messages import Have
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.peer_messages import GetBatches, Have, Hello
+from sequencer.types.primitives import Height, Tip, ValidatorId, ValidatorIndex
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.signing import SignatureKind
 
@@ -53,6 +63,13 @@ EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and th
 
 class Components:
     """The components of one replica. Construction replays the stored blocks above the latest snapshot."""
+
+    index: ValidatorIndex | None
+    """This node's index in `committee`, or None if it is not a member."""
+    lanes: Lanes
+    delivery: DeliveryQueue
+    snapshot_schedule: SnapshotSchedule
+    _keys: PrivateKeys | None
 
     def __init__(
         self,
@@ -65,97 +82,196 @@ class Components:
 
         Args:
             config: The node's identity and options.
-            recovery: The state read from the store.
-            previous: The components being replaced, if a snapshot was just installed (R2).
-            restored: An engine already loaded from that snapshot, which saves decoding it again.
+            recovery: The state read from the store, or the result of `previous.make_next_epoch_state`.
+            previous: The components being replaced, if a snapshot was just installed or an epoch has ended (R2, E5).
+            restored: An engine that already holds the state after `recovery.snapshot_header`.
         """
         genesis = config.genesis
         self.config = config
         self._stored_alarm = recovery.alarm
-        stored_head = recovery.finalized_header or recovery.snapshot_header or genesis.header
-        self.committee = genesis.get_committee(stored_head.epoch)
+        self.follower: CommitteeFollower = (
+            CommitteeFollower(genesis, config.verifier, recovery.epoch_changes)
+            if previous is None
+            else previous.follower
+        )
+        self._restore_execution(recovery, restored)
+        is_next_epoch = previous is not None and previous.engine is self.engine
+        if previous is not None and is_next_epoch:
+            self.snapshot_schedule = previous.snapshot_schedule
+        self.committee: Committee = self.engine.committees.get_committee(self.engine.header.epoch + is_next_epoch)
         """The committee of the epoch in which these components run."""
-        self.certifier = CommitmentCertifier(
+        self._has_ids_in_order = all(each.id == index for index, each in enumerate(self.committee.validators))
+        self.index, self._keys = config.find_member(self.committee)
+        head = self.engine.header.get_base(self.committee.size) if is_next_epoch else self.engine.header
+        self._create_epoch_components(recovery, head, previous)
+        evidence = recovery.evidence if previous is None else previous.evidence.held
+        self.evidence: EvidencePool = EvidencePool(
+            genesis, self.index, config.verifier, evidence, self.lanes.freeze, self.follower, self.committee.epoch
+        )
+        if previous is None:
+            self._create_long_lived()
+        else:
+            self._reuse_long_lived(previous)
+        self._bind_long_lived()
+        self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
+        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks, head)
+        self._start_rollback_detection(previous)
+
+    def _restore_execution(self, recovery: RecoveredState, restored: ExecutionEngine | None) -> None:
+        config, genesis = self.config, self.config.genesis
+        logged = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.COMMITMENT}
+        self.certifier: CommitmentCertifier = CommitmentCertifier(
             genesis.chain_id,
-            self.committee,
+            genesis.committee,
             genesis.parameters,
-            config.index,
-            config.signer,
+            None,
+            None,
             config.verifier,
             recovery.commitment,
-            {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.COMMITMENT},
+            logged,
         )
         window = genesis.parameters.max_delivery_lag + WINDOW_BLOCKS
         self._replayed: deque[list[tuple[ValidatorIndex, ItemClass]]] = deque(maxlen=window)
+        self._previous_header = recovery.snapshot_header
+        self._closing: BlockHeader | None = None
+        """The closing block that precedes the epoch of the last replayed block, if replay has passed it."""
         self.recovered = recover(config, recovery, self._on_replayed, restored)
-        self.restored_batches = recovery.batches
-        self.restored_votes = recovery.votes
-        self.observer_reason = self.recovered.observer_reason
-        signer = None if self.observer_reason is not None else config.signer
-        if signer is None:
-            self.certifier.stop()
         self.engine: ExecutionEngine = self.recovered.engine
+        self.snapshot_schedule = self.recovered.snapshot_schedule
         if not self.recovered.replayed and self.engine.height:
-            self.certifier.on_restored(self.engine.height, self.engine.commitment.digest)
-        head = self.recovered.anchor.head
-        lane_signer = signer if config.is_lane_enabled else None
+            self.certifier.on_restored(self.engine.height, self.engine.commitment.digest, self.engine.header.is_closing)
+
+    def _create_epoch_components(
+        self, recovery: RecoveredState, head: BlockHeader, previous: Components | None
+    ) -> None:
+        config, genesis, epoch = self.config, self.config.genesis, self.committee.epoch
+        self.stored = select_epochs(recovery, lambda each: each == epoch)
+        """The stored records of this epoch."""
+        self._stored_later: RecoveredState = select_epochs(recovery, lambda each: each > epoch)
+        self.unordered = [each for each in recovery.batches if each.header.epoch < epoch and self._is_own(each)]
+        """This validator's batches that earlier epochs ended without ordering (E5)."""
+        own_tip, self.observer_reason = self._check_vote_log(head)
+        # mutant: signs_in_past_epoch
+        self.is_catching_up = epoch < max(self.follower.epoch, recovery.vote_log_epoch)
+        """Whether the epoch had already ended when the node entered it. The node then signs nothing (E6)."""
+        if self.observer_reason is not None or self.is_catching_up:
+            self._keys = None
+        signer = None if self._keys is None else self._keys.signer
+        start = self.engine.get_epoch_start(epoch)
+        self.certifier.start_epoch(self.committee, self.index, signer, start.height)
         self.lanes = Lanes(
             genesis.chain_id,
             self.committee,
             genesis.parameters,
-            config.index,
-            lane_signer,
+            self.index,
+            signer if config.is_lane_enabled else None,
             config.verifier,
             head.cut,
-            self.recovered.own_tip,
+            own_tip,
             config.is_optimistic,
             has_vote_log=signer is not None,
-            spam=self._make_spam_window(),
+            spam=self._make_spam_window(start.height),
         )
-        self.vote_signer = VoteSigner(
-            genesis.chain_id,
-            self.committee.epoch,
-            signer,
-            recovery.votes,
-            recovery.certificates,
-        )
-        if previous is not None:
+        self.vote_signer = VoteSigner(genesis.chain_id, epoch, signer, self.stored.votes, self.stored.certificates)
+        if previous is not None and previous.committee.epoch == epoch:
             self.vote_signer.raise_highest_view(previous.consensus.view)
+        closing_time_ms = start.time_ms + genesis.parameters.epoch_ms
+        finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, head)
+        anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
         self.consensus: Consensus = Consensus(
             genesis.chain_id,
             self.committee,
             genesis.parameters,
-            config.index,
+            self.index,
             self.vote_signer,
             config.verifier,
             self.lanes,
-            self.recovered.anchor,
+            anchor,
         )
         self.delivery = DeliveryQueue(self.committee.seed, head, self.lanes)
-        evidence = recovery.evidence if previous is None else previous.evidence.held
-        self.evidence: EvidencePool = EvidencePool(genesis, config.index, config.verifier, evidence, self.lanes.freeze)
-        add_to_lane = self.lanes.add_item if lane_signer is not None else None
-        add_certificate = self.lanes.add_certificate if lane_signer is not None else None
-        if previous is None:
-            self._create_long_lived(add_to_lane, add_certificate)
-        else:
-            self._reuse_long_lived(previous)
-            self.relay.rebind(self.engine.outboxes, add_to_lane)
-            self.mempool.rebind(self.engine, add_to_lane)
-            self.attestations.rebind(self.engine, add_certificate)
-            self.checks.release_all()
-        self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
-        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks)
-        self.clock_skew = ClockSkewEstimator()
-        self._start_rollback_detection(previous)
+        self.l1_certifier = L1Certifier(self.committee, self.index)
+        self.epoch_end = EpochEnd(config, self.committee, self.follower, self.engine, self.certifier, self.l1_certifier)
+
+    def _find_final_without_certificate(self, recovery: RecoveredState, head: BlockHeader) -> BlockHeader:
+        """Return the header from which consensus starts if the store has no finalization of this epoch.
+
+        In a synced range only the last block needs one, and blocks below the snapshot may be pruned (R2, L7).
+        """
+        if recovery.snapshot_header is not None and recovery.snapshot_header.epoch == head.epoch:
+            return recovery.snapshot_header
+        closing = self._closing or recovery.snapshot_header
+        return self.config.genesis.header if closing is None else closing.get_base(self.committee.size)
+
+    def _is_own(self, batch: Batch) -> bool:
+        try:
+            return self.config.find_member(self.follower.get_committee(batch.header.epoch))[0] == batch.header.lane
+        except UnknownEpochError:
+            return False
+
+    def _check_vote_log(self, head: BlockHeader) -> tuple[Tip | None, str | None]:
+        """Return this validator's latest undelivered batch, and the reason why it must not sign, if any (D1, D3)."""
+        if self.index is None or self._keys is None:
+            return None, self.stored.observer_reason
+        own_tip, reason = find_own_tip(self.index, self.stored, head.cut)
+        public_key = self._keys.signer.public_key
+        if any(each.kind is RecordKind.ROLLBACK and each.digest == public_key for each in self.stored.votes):
+            reason = ROLLBACK_REASON
+        return own_tip, self.stored.observer_reason or reason
+
+    def make_next_epoch_state(self) -> RecoveredState:
+        """Return the state from which the next epoch starts. It matches what the store would return (E5)."""
+        own = () if self.index is None else self.lanes.list_unfinalized(self.index)
+        return replace(
+            self._stored_later,
+            snapshot_header=self.engine.header,
+            commitment=self.certifier.certificate,
+            batches=(*own, *self._stored_later.batches),
+        )
+
+    def list_abandoned(self, committee: Committee) -> list[Batch]:
+        """Return the unordered batches of the validators that are not connected or not in the next committee (E5)."""
+        return [
+            batch
+            for index, validator in enumerate(self.committee.validators)
+            if index != self.index and not (validator.id in self.peers and validator.id in committee.indices)
+            for batch in self.lanes.list_unfinalized(index)
+        ]
+
+    def make_membership(self) -> Membership:
+        """Return the current committee and the validators to stay connected to (E6)."""
+        epoch = self.committee.epoch
+        committees = [*map(self.engine.committees.get_committee, range(max(0, epoch - 1), epoch + 2))]
+        if self.follower.epoch > epoch + 1:
+            committees.append(self.follower.committee)
+        validators = {validator.id: validator for committee in committees for validator in committee.validators}
+        return Membership(self.committee, self.index, tuple(validators[each] for each in sorted(validators)))
+
+    def address(self, effects: list[Effect]) -> list[Effect]:
+        """Replace the index of the peer with its id in the effects of this epoch's components."""
+        if self._has_ids_in_order and not self.is_catching_up:
+            return effects
+        return [self._address(each) if isinstance(each, Send | BanPeer) else each for each in effects]
+
+    def _address(self, effect: Send | BanPeer) -> Effect:
+        peer = self.committee.validators[effect.peer].id
+        is_fetch = isinstance(effect, Send) and isinstance(effect.message, GetBatches)
+        if is_fetch and self.is_catching_up and self.peers and peer not in self.peers:
+            # The members of an old committee may all be gone, and any peer can serve a finalized batch.
+            peer = sorted(self.peers)[effect.peer % len(self.peers)]
+        return replace(effect, peer=peer)
+
+    @property
+    def keys(self) -> PrivateKeys | None:
+        """The keys with which this node signs in this epoch, if it does."""
+        return self._keys
 
     def _start_rollback_detection(self, previous: Components | None) -> None:
-        if self.config.index is None or not (self.vote_signer.can_sign and self.config.is_rollback_checked):
+        if self.index is None or not (self.vote_signer.can_sign and self.config.is_rollback_checked):
             return
         logged_view = max(self.vote_signer.highest_view, self.consensus.finalized_view)
-        rollback = RollbackDetector(self.committee, self.config.index, logged_view)
-        if previous is not None:  # The snapshot stands for the finalized blocks that it skips.
-            previous.check_finalized(self.engine.header)
+        rollback = RollbackDetector(self.committee, self.index, logged_view)
+        if previous is not None and previous.committee.epoch == self.committee.epoch:
+            previous.check_finalized(self.engine.header)  # The snapshot stands for the blocks that it skips.
             rollback = previous.vote_signer.rollback or rollback
         self.vote_signer.rollback = rollback
         if self.lanes.own is not None:
@@ -178,66 +294,93 @@ class Components:
         """Become an observer if the vote log has proved incomplete, and return the effect that records this (D3)."""
         if self.vote_signer.rollback is None or not self.vote_signer.rollback.is_detected:
             return ()
+        assert self.index is not None
+        epoch, public_key = self.committee.epoch, self.committee.validators[self.index].public_key
+        record = VoteRecord(RecordKind.ROLLBACK, epoch, 0, public_key)
+        self._stored_later = replace(self._stored_later, votes=(*self._stored_later.votes, record))
         self.observer_reason, self.vote_signer.rollback = ROLLBACK_REASON, None
         self._stop_signing()
         unsent = self.consensus.output.effects  # Votes that were cast just before the detection may conflict too.
         unsent[:] = [effect for effect in unsent if not isinstance(effect, Broadcast)]
-        return (PersistVote(VoteRecord(RecordKind.ROLLBACK, self.committee.epoch, 0, ZERO_DIGEST)),)
+        return (PersistVote(record),)
 
     def _on_replayed(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
         self.certifier.on_replayed(executed)
+        if self._previous_header is not None and self._previous_header.is_closing:
+            self._closing = self._previous_header
+            self._replayed.clear()
+        self._previous_header = block.header
         batches = ((batch.header.lane, len(decode_payload(batch.payload))) for batch in block.batches)
         self._replayed.append(classify_items(batches, executed))
 
-    def _make_spam_window(self) -> SpamWindow:
+    def _make_spam_window(self, epoch_start: Height) -> SpamWindow:
         """Rebuild the per-lane spam statistics from the replayed blocks, since snapshots omit them (L9)."""
         genesis = self.config.genesis
         base = self.engine.height - len(self._replayed)
-        spam = make_spam_window(base, genesis.parameters, self.committee.size)
+        spam = make_spam_window(base, genesis.parameters, self.committee.size, epoch_start)
         for items in self._replayed:
             spam.on_executed(items)
         return spam
 
-    def _create_long_lived(self, add_to_lane: AddToLane | None, add_certificate: AddToLane | None) -> None:
-        """Create the components that outlive a snapshot installation."""
-        genesis, config = self.config.genesis, self.config
-        self.mempool = Mempool(
-            genesis.parameters,
-            self.committee.size,
-            config.index,
-            self.engine,
-            add_to_lane,
-            config.is_gossip_enabled,
-        )
-        self.checks: ItemChecks = ItemChecks(self.mempool.by_bytes, self.committee.size)
-        inclusion = RankedInclusion(config.index, self.committee.size, add_to_lane, DELIVERY_HEIGHTS_PER_RANK)
+    def _create_long_lived(self) -> None:
+        """Create the components that outlive an epoch and a snapshot installation."""
+        genesis, config, size = self.config.genesis, self.config, self.committee.size
+        self.mempool: Mempool = Mempool(genesis.parameters, size, None, self.engine, None, config.is_gossip_enabled)
+        self.checks: ItemChecks = ItemChecks(self.mempool.by_bytes, size)
+        self._delivery_inclusion: RankedInclusion = RankedInclusion(None, size, None, DELIVERY_HEIGHTS_PER_RANK)
+        self._certificate_inclusion: RankedInclusion = RankedInclusion(None, size, None)
         max_lag = genesis.parameters.max_delivery_lag
-        self.relay = MessageRelay(self.engine.outboxes, genesis.item_rules.executor_sets, inclusion, max_lag)
-        self.attestations = AttestationExchange(
-            genesis, config.verifier, config.index, config.executor, self.engine, add_certificate
+        self.relay: MessageRelay = MessageRelay(
+            self.engine.outboxes, genesis.item_rules.executor_sets, self._delivery_inclusion, max_lag
         )
-        rotation = PeerRotation() if config.index is None else None
-        self.block_sync = BlockSync(genesis.chain_id, self.committee, config.verifier, rotation)
-        self.state_sync = StateSync(
-            genesis.chain_id, self.committee, config.verifier, config.retain_heights, config.index
+        self.attestations: AttestationExchange = AttestationExchange(
+            genesis, config.verifier, bool(config.keys), config.executor, self.engine, self._certificate_inclusion
         )
-        self.block_server = BlockServer()
-        self.snapshot_server = SnapshotServer()
-        self.installer = SnapshotInstaller()
-        self.peers: dict[ValidatorIndex, Have | None] = {}
-        """The connected validators, each with the batches announced in its HELLO, or None until that arrives."""
+        self.block_sync: BlockSync = BlockSync(genesis.chain_id, self.committee, config.verifier, l1=genesis.l1)
+        self.state_sync: StateSync = StateSync(
+            genesis.chain_id, self.follower.committee, config.verifier, config.retain_heights, self.index, self.follower
+        )
+        self.epoch_sync: EpochSync = EpochSync()
+        self.block_server: BlockServer = BlockServer()
+        self.snapshot_server: SnapshotServer = SnapshotServer()
+        self.installer: SnapshotInstaller = SnapshotInstaller()
+        self.clock_skew: ClockSkewEstimator = ClockSkewEstimator()
+        self.peers: dict[ValidatorId, Hello | None] = {}
+        """The connected validators, each with its latest HELLO, or None until one arrives."""
 
     def _reuse_long_lived(self, previous: Components) -> None:
         self.mempool = previous.mempool
         self.checks = previous.checks
+        self._delivery_inclusion = previous._delivery_inclusion
+        self._certificate_inclusion = previous._certificate_inclusion
         self.relay = previous.relay
         self.attestations = previous.attestations
         self.block_sync = previous.block_sync
         self.state_sync = previous.state_sync
+        self.epoch_sync = previous.epoch_sync
         self.block_server = previous.block_server
         self.snapshot_server = previous.snapshot_server
         self.installer = previous.installer
+        self.clock_skew = previous.clock_skew
         self.peers = previous.peers
+        self.relay.rebind(self.engine.outboxes)
+        self.attestations.rebind(self.engine)
+        self.checks.release_all()
+        self.block_sync.rebind(self.committee)
+
+    def _bind_long_lived(self) -> None:
+        """Connect the long-lived components to this epoch's committee and lane."""
+        has_lane, size = self.lanes.own is not None, self.committee.size
+        add_to_lane = self.lanes.add_item if has_lane else None
+        self.mempool.rebind(size, self.index, self.engine, add_to_lane)
+        self._delivery_inclusion.rebind(self.index, size, add_to_lane)
+        self._certificate_inclusion.rebind(self.index, size, self.lanes.add_certificate if has_lane else None)
+        self.update_block_sync()
+
+    def update_block_sync(self) -> None:
+        """Sync continuously unless this node takes part in the newest known epoch (R2, E6)."""
+        self.block_sync.peer_committee = self.follower.committee
+        self.block_sync.set_continuous(self.index is None or self.follower.epoch > self.committee.epoch, self.peers)
 
     @property
     def snapshot_need(self) -> SnapshotNeed:
@@ -282,6 +425,7 @@ class Components:
             self._stop_signing()
 
     def _stop_signing(self) -> None:
+        self._keys = None
         self.vote_signer.stop()
         self.certifier.stop()
         self.lanes.stop()
@@ -289,6 +433,6 @@ class Components:
     @property
     def role(self) -> str:
         """One of "validator", "observer", "executor" and "full"."""
-        if self.config.index is None:
+        if self.index is None:
             return "full" if self.config.executor is None else "executor"
-        return "validator" if self.vote_signer.can_sign else "observer"
+        return "validator" if self.observer_reason is None and self.alarm is None else "observer"

@@ -8,25 +8,25 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from sequencer.crypto.signatures import Signer, Verifier
+from sequencer.crypto.signatures import Verifier
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.interop.attester import ExecutorIdentity
 from sequencer.replica.snapshot_schedule import SnapshotLimits
+from sequencer.types.committee import Committee
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.primitives import RollupId, ValidatorIndex
+from sequencer.types.private_keys import PrivateKeys
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaConfig:
-    """Settings that are fixed for the lifetime of a replica."""
+    """The settings of a replica. Only its keys can change while it runs."""
 
     genesis: Genesis
-    index: ValidatorIndex | None
-    """The validator's index in the committee, or None for a full node."""
-    signer: Signer | None
-    """The validator's consensus key, or None for a full node."""
+    keys: tuple[PrivateKeys, ...]
+    """A validator's keys, or none on a full node. It has several while it rotates them."""
     verifier: Verifier
     """The signature verifier. All nodes must accept exactly the same signatures (G3)."""
     is_lane_enabled: bool = True
@@ -61,6 +61,14 @@ class ReplicaConfig:
     def external_rollups(self) -> frozenset[RollupId]:
         """The external rollups that this node executes."""
         return frozenset() if self.executor is None else frozenset({self.executor.rollup})
+
+    def find_member(self, committee: Committee) -> tuple[ValidatorIndex, PrivateKeys] | tuple[None, None]:
+        """Return this node's index in `committee` and the keys that belong to it, if it is a member."""
+        own = {keys.signer.public_key: keys for keys in self.keys}
+        for index, validator in enumerate(committee.validators):
+            if validator.public_key in own:
+                return index, own[validator.public_key]
+        return None, None
 
     def check_item(self, item: bytes, *, is_verified: bool = False) -> CheckedItem:
         """Decode a stored item and apply the stateless checks, including its signatures unless `is_verified` (A3)."""

@@ -58,7 +58,14 @@ class GossipCheck:
     received_ms: int
 
 
-Check: TypeAlias = BatchCheck | SubmissionCheck | GossipCheck
+@dataclass(frozen=True, slots=True)
+class RequeueCheck:
+    """A check of the items in this validator's batches that an epoch ended without ordering (E5)."""
+
+    items: Sequence[bytes]
+
+
+Check: TypeAlias = BatchCheck | SubmissionCheck | GossipCheck | RequeueCheck
 CompletedCheck: TypeAlias = tuple[Check, list[CheckedItem]]
 CheckedBatch: TypeAlias = tuple[tuple[bytes, CheckedItem], ...]
 
@@ -146,7 +153,7 @@ class ItemChecks:
             self._batched.pop(item, None)
 
     def release_all(self) -> None:
-        """Evict all batches, because a snapshot has replaced the lanes that would release them."""
+        """Evict all batches, because a snapshot or a new epoch has replaced the lanes that would release them."""
         self._waiting.clear()
         for digest in [*self._ahead, *self._batches]:
             self.release(digest)

@@ -90,7 +90,8 @@ class FinishedBlock:
 class ExecutionPipeline:
     """Feeds blocks from the delivery queue to the execution engine."""
 
-    def __init__(self, engine: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks) -> None:
+    def __init__(self, engine: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks, head: BlockHeader) -> None:
+        """`head` is the parent of the next block."""
         self._engine = engine
         self._delivery = delivery
         self._checks = checks
@@ -98,7 +99,7 @@ class ExecutionPipeline:
         self._checked: tuple[CheckedBatch, ...] = ()
         self._work = 0
         """The total work of the current block, cached because a block can contain 100,000 items."""
-        self.delivered: BlockHeader = engine.header
+        self.delivered: BlockHeader = head
         """The header of the latest block taken from the delivery queue."""
         self.has_more = False
         """Whether the last `advance` exhausted its budget with work remaining."""

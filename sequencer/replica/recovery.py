@@ -10,18 +10,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Container
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from sequencer.consensus.finality import Anchor
-from sequencer.consensus.rollback import ROLLBACK_REASON
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.primitives import Tip
-from sequencer.types.recovery import RecordKind, RecoveredState
+from sequencer.types.primitives import Cut, Epoch, Tip, ValidatorIndex
+from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
 
 MAX_REINDEXED_BLOCKS = 64
 """The number of replayed blocks that are indexed again, in case a crash lost the latest index writes."""
@@ -29,18 +27,13 @@ MAX_REINDEXED_BLOCKS = 64
 
 @dataclass(frozen=True, slots=True)
 class StartupState:
-    """The state from which the components start."""
+    """The execution state from which the components start."""
 
     engine: ExecutionEngine
-    anchor: Anchor
     replayed: tuple[ExecutedBlock, ...]
     """The most recent replayed blocks in order of height."""
     snapshot_schedule: SnapshotSchedule
     """Includes the replayed blocks, which count towards the next snapshot."""
-    own_tip: Tip | None
-    """The latest batch in this validator's lane, or None if all of its batches have been delivered."""
-    observer_reason: str | None
-    """The reason why this validator must not sign, if any."""
 
 
 def recover(
@@ -67,20 +60,22 @@ def recover(
         replayed.append(executed)
         schedule.record(block, executed)
         on_replayed(block, executed)
-    head = engine.header
-    # The store may have no block with a finalization: in a synced range only the last block needs one, and blocks below
-    # the snapshot may be pruned (R2, L7).
-    finalized = recovery.finalized_header or recovery.snapshot_header or config.genesis.header
-    own_tip, observer_reason = _find_own_tip(config, recovery, head.cut)
-    if any(record.kind is RecordKind.ROLLBACK for record in recovery.votes):
-        observer_reason = ROLLBACK_REASON
-    return StartupState(
-        engine,
-        Anchor(head, finalized, recovery.finalization, recovery.headers),
-        tuple(replayed),
-        schedule,
-        own_tip,
-        recovery.observer_reason or observer_reason,
+    return StartupState(engine, tuple(replayed), schedule)
+
+
+def select_epochs(recovery: RecoveredState, is_selected: Callable[[Epoch], bool]) -> RecoveredState:
+    """Return only the consensus and lane records of some epochs. Records of a rollback apply to all epochs."""
+    is_final = recovery.finalized_header is not None and is_selected(recovery.finalized_header.epoch)
+    return replace(
+        EMPTY_RECOVERY,
+        finalization=recovery.finalization if is_final else None,
+        finalized_header=recovery.finalized_header if is_final else None,
+        votes=tuple(each for each in recovery.votes if is_selected(each.epoch) or each.kind is RecordKind.ROLLBACK),
+        batches=tuple(each for each in recovery.batches if is_selected(each.header.epoch)),
+        headers=tuple(each for each in recovery.headers if is_selected(each.epoch)),
+        certificates=tuple(each for each in recovery.certificates if is_selected(each.epoch)),
+        observer_reason=recovery.observer_reason,
+        vote_log_epoch=recovery.vote_log_epoch,
     )
 
 
@@ -109,19 +104,18 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
     )
 
 
-def _find_own_tip(
-    config: ReplicaConfig, recovery: RecoveredState, cut: tuple[Tip, ...]
-) -> tuple[Tip | None, str | None]:
-    """Return this validator's latest undelivered batch, and an observer reason if a signed batch is lost (L1, D1)."""
-    if config.index is None:
-        return None, None
-    tips = {batch.header.position: batch.digest for batch in recovery.batches if batch.header.lane == config.index}
-    signed = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.OWN_BATCH}
+def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> tuple[Tip | None, str | None]:
+    """Return a validator's latest undelivered batch, and an observer reason if a signed batch is lost (L1, D1).
+
+    `stored` must hold the records of one epoch only.
+    """
+    tips = {batch.header.position: batch.digest for batch in stored.batches if batch.header.lane == index}
+    signed = {record.number: record.digest for record in stored.votes if record.kind is RecordKind.OWN_BATCH}
     for position in sorted(signed):
-        if position > cut[config.index].position and tips.get(position) != signed[position]:
+        if position > cut[index].position and tips.get(position) != signed[position]:
             return None, f"this validator signed batch {position}, but it is missing from the store"
     if not tips:
         return None, None
     top = max(tips)
     # mutant: own_tip_not_restored
-    return (Tip(top, tips[top]), None) if top > cut[config.index].position else (None, None)
+    return (Tip(top, tips[top]), None) if top > cut[index].position else (None, None)

@@ -16,33 +16,44 @@ observer is a validator that lost its record of signed votes and no longer signs
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+
 from sequencer.consensus.finality import FinalizedHeader
 from sequencer.consensus.vote_history import ViewVotes
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.client_session import ClientSession
+from sequencer.light.follower import CommitteeFollower
 from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.tables import DroppedTx
 from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, SubmissionCheck
-from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_statistics
+from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, RequeueCheck, SubmissionCheck
+from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_epoch_counters, collect_statistics
 from sequencer.replica.step_loop import StepLoop
 from sequencer.types import effects as out
 from sequencer.types import events
-from sequencer.types.batch import Batch
+from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.types.committee import Committee
+from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.item import CheckedItem, ClientItem
+from sequencer.types.l1 import L1Vote
 from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
+    EpochChanges,
     EvidenceMessage,
     GetBatches,
     GetBlockHeaders,
     GetCertificates,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     Have,
@@ -52,8 +63,9 @@ from sequencer.types.peer_messages import (
     SnapshotOffer,
     SyncRequest,
     SyncResponse,
+    get_message_epoch,
 )
-from sequencer.types.primitives import Address, Digest, Instant, TableBounds, ValidatorIndex, get_earliest
+from sequencer.types.primitives import Address, Digest, Instant, TableBounds, ValidatorId, ValidatorIndex, get_earliest
 from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
 from sequencer.types.vote import Certificate, Vote
 
@@ -66,8 +78,7 @@ class Replica:
         self._config = config
         self._is_started = False
         self._timer_ms: int | None = None
-        self._submissions_rejected = 0
-        self._bans = 0
+        self._counters: Counter[str] = Counter()
         self._bind(Components(config, recovery))
 
     @property
@@ -78,6 +89,7 @@ class Replica:
         self._components = components
         self.engine: ExecutionEngine = components.engine
         """The execution state. Callers must not modify it."""
+        self._committee = components.committee
         self._consensus = components.consensus
         self._lanes = components.lanes
         self._mempool = components.mempool
@@ -102,10 +114,16 @@ class Replica:
     def _start_components(self, effects: list[out.Effect], now: Instant) -> None:
         """Start the components from their recovered state (R1)."""
         effects.extend(out.StoreExecution(executed) for executed in self._components.recovered.replayed)
-        self._lanes.restore(self._components.restored_batches, self._components.restored_votes)
+        # mutant: epoch_not_persisted
+        if self._components.stored.vote_log_epoch < self._committee.epoch:
+            effects.append(out.PersistEpoch(self._committee.epoch))
+        self._lanes.restore(self._components.stored.batches, self._components.stored.votes)
         self._components.stop_signing_on_alarm()
         self._certifier.start()
         self._consensus.start(now)
+        # mutant: unordered_items_dropped
+        if self._components.unordered:
+            self._on_checked(self._checks.start(RequeueCheck(_list_items(self._components.unordered))), now)
 
     def handle(self, event: events.Event, now: Instant) -> tuple[out.Effect, ...]:
         """Process one event and return the effects in the order in which they must be performed.
@@ -130,7 +148,7 @@ class Replica:
         except PeerError as error:
             if not isinstance(event, events.MessageReceived):
                 raise
-            self._bans += 1
+            self._counters["messages_rejected"] += 1
             # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
         if needs_step or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
@@ -141,23 +159,43 @@ class Replica:
         """Rebuild the components from the installed snapshot, then process the deferred events (R1, R2)."""
         previous = self._components
         restored, deferred = previous.installer.end()
-        self._bind(Components(self._config, event.recovery, previous, restored))
         effects: list[out.Effect] = []
-        self._start_components(effects, now)
-        # mutant: state_sync_drops_certificates
-        for certificate in previous.consensus.get_hello_certificates():  # Peers may still need these (F4).
-            self._consensus.on_certificate(certificate, now)
-        for peer, have in self._components.peers.items():
-            if have is not None:
-                self._lanes.on_hello(peer, have)
-        self._lanes.announce()
-        self._mempool.on_snapshot_installed(now)
-        self._block_sync.on_snapshot_installed()
+        self._rebuild(event.recovery, restored, effects, now)
+        if self._committee.epoch == previous.committee.epoch:
+            # mutant: state_sync_drops_certificates
+            for certificate in previous.consensus.get_hello_certificates():  # Peers may still need these (F4).
+                self._consensus.on_certificate(certificate, now)
+            for peer, hello in self._components.peers.items():
+                if hello is not None and (index := self._find_sender(peer, hello.epoch)) is not None:
+                    with suppress(PeerError):  # A HELLO that arrived in an earlier epoch has not been validated.
+                        self._lanes.on_hello(index, hello.have)
+            self._lanes.announce()
         self._components.state_sync.on_installed(now)
         self._step(effects, now)
         for deferred_event in deferred:
             effects.extend(self.handle(deferred_event, now))
         return tuple(effects)
+
+    def _enter_next_epoch(self, effects: list[out.Effect], now: Instant) -> None:
+        """Rebuild the components for the next committee, which starts from the closing block (E5)."""
+        previous = self._components
+        self._rebuild(previous.make_next_epoch_state(), previous.engine, effects, now)
+        if self._lanes.own is not None and (abandoned := _list_items(previous.list_abandoned(self._committee))):
+            self._admit_gossiped(events.ItemsGossiped(abandoned), now)
+
+    def _rebuild(
+        self, recovery: RecoveredState, engine: ExecutionEngine | None, effects: list[out.Effect], now: Instant
+    ) -> None:
+        previous = self._components
+        self._counters.update(collect_epoch_counters(previous))
+        self._bind(Components(self._config, recovery, previous, engine))
+        self._mempool.resume(now)
+        self._start_components(effects, now)
+        if self._committee.epoch != previous.committee.epoch:
+            effects.append(out.UpdateMembership(self.membership))
+            if not self._components.is_catching_up:
+                for peer in self._components.peers:
+                    self._greet(peer, effects)
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which `TimerFired` is next due, if any."""
@@ -166,6 +204,10 @@ class Replica:
     def _step(self, effects: list[out.Effect], now: Instant) -> None:
         """Run the step loop and recompute the timer."""
         self._step_loop.run(effects, now)
+        components = self._components
+        if components.epoch_end.is_complete and components.alarm is None and not components.installer.is_running:
+            self._enter_next_epoch(effects, now)
+            self._step_loop.run(effects, now)
         if self._components.installer.is_running:
             self._timer_ms = None
             return
@@ -177,6 +219,21 @@ class Replica:
         )
 
     # Read-only queries
+
+    @property
+    def membership(self) -> Membership:
+        """The current committee, this node's index in it, and the validators to connect to (E6)."""
+        return self._components.make_membership()
+
+    @property
+    def committee(self) -> Committee:
+        """The committee of the current epoch."""
+        return self._committee
+
+    @property
+    def follower(self) -> CommitteeFollower:
+        """The recent committees and epoch changes. Callers must not modify it."""
+        return self._components.follower
 
     @property
     def observer_reason(self) -> str | None:
@@ -223,7 +280,7 @@ class Replica:
 
     def get_statistics(self) -> ReplicaStatistics:
         """Return the current status and counters."""
-        return collect_statistics(self._components, self._submissions_rejected, self._bans)
+        return collect_statistics(self._components, self._counters)
 
     def list_votes(self) -> list[ViewVotes]:
         """Return who voted in the latest views, up to the current one."""
@@ -253,7 +310,8 @@ class Replica:
             case events.ItemsSubmitted(request, items):
                 self._on_items_submitted(request, items, now)
             case events.ItemsGossiped():
-                self._on_items_gossiped(event, now)
+                if self._config.is_gossip_enabled:
+                    self._admit_gossiped(event, now)
             case events.ExecutorVotesReceived(votes):
                 self._components.attestations.on_votes(votes)
             case events.ClientResponded():
@@ -262,6 +320,10 @@ class Replica:
                 _append(effects, self._block_server.on_loaded(event))
             case events.BatchesLoaded():
                 _append(effects, self._block_server.on_batches_loaded(event))
+            case events.EpochChangesLoaded():
+                _append(effects, self._block_server.on_epoch_changes_loaded(event))
+            case events.KeysAdded(keys):
+                self._config = replace(self._config, keys=(*self._config.keys, keys))
             case events.SnapshotLoaded():
                 _append(effects, self._components.snapshot_server.on_loaded(event))
             case events.SnapshotChunkLoaded():
@@ -272,8 +334,58 @@ class Replica:
                 self._on_peer_disconnected(peer)
         return True
 
-    def _on_message(self, peer: ValidatorIndex, message: PeerMessage, effects: list[out.Effect], now: Instant) -> bool:
+    def _on_message(self, peer: ValidatorId, message: PeerMessage, effects: list[out.Effect], now: Instant) -> bool:
         """Pass a message to its component. Return whether the step loop needs to run.
+
+        A message of consensus or of the lanes counts only between members of the same epoch. Any other is dropped
+        without a ban, because peers change epochs at different times, and the next HELLO replaces it (E6).
+        """
+        epoch = get_message_epoch(message)
+        # mutant: other_epoch_accepted
+        index = self._find_sender(peer, self._committee.epoch if epoch is None else epoch)
+        if index is not None and (needs_step := self._on_member_message(index, message, effects, now)) is not None:
+            return needs_step
+        match message:
+            case GetBatches():
+                _append(effects, self._block_server.on_fetch(peer, message))
+            case Batches() if epoch in (None, self._committee.epoch):
+                self._lanes.on_batches(message, now)
+            case Hello():
+                self._on_hello(peer, message, effects, now)
+            case SyncRequest():
+                _append(effects, self._block_server.on_sync(peer, message, self.engine.height))
+            case SyncResponse():
+                self._on_sync_response(peer, message, now)
+            case GetEpochChanges():
+                _append(effects, self._block_server.on_get_epoch_changes(peer, message))
+            case EpochChanges(changes):
+                self._components.epoch_sync.on_response(peer, self._components.epoch_end.on_changes(changes), now)
+            case EvidenceMessage():
+                effects.extend(self._components.evidence.on_evidence(peer, message))
+            case GetSnapshot():
+                _append(effects, self._components.snapshot_server.on_get_snapshot(peer, message))
+            case SnapshotOffer():
+                self._components.state_sync.on_offer(peer, message, now)
+                if message.manifest is not None:
+                    self._components.epoch_sync.on_claim(peer, message.manifest.header.epoch)
+            case GetSnapshotChunk():
+                _append(effects, self._components.snapshot_server.on_get_chunk(peer, message))
+            case SnapshotChunk():
+                self._components.state_sync.on_chunk(peer, message, now)
+            case _:
+                return False
+        return True
+
+    def _find_sender(self, peer: ValidatorId, epoch: int) -> ValidatorIndex | None:
+        """Return the peer's index if both nodes are members of the current committee and `epoch` is the current one."""
+        is_current = epoch == self._committee.epoch and self._components.index is not None
+        index = self._committee.indices.get(peer) if is_current else None
+        return None if index == self._components.index else index
+
+    def _on_member_message(
+        self, peer: ValidatorIndex, message: PeerMessage, effects: list[out.Effect], now: Instant
+    ) -> bool | None:
+        """Pass a message to this epoch's components. Return whether the step loop needs to run, or None if unhandled.
 
         Most votes and HAVE announcements cross no threshold, so skipping the loop for them saves work.
         """
@@ -291,10 +403,7 @@ class Replica:
             case Certificate():
                 return self._consensus.on_certificate(message, now)
             case GetBatches():
-                if not self._lanes.on_get_batches(peer, message):
-                    _append(effects, self._block_server.on_fetch(peer, message))
-            case Batches():
-                self._lanes.on_batches(message, now)
+                return self._lanes.on_get_batches(peer, message) or None
             case GetBlockHeaders():
                 self._consensus.on_get_blocks(peer, message)
             case GetCertificates():
@@ -303,83 +412,91 @@ class Replica:
                 self._consensus.on_block_headers(message, now)
             case CommitmentCertificate():
                 self._certifier.on_certificate(message)
-            case Hello():
-                self._on_hello(peer, message, now)
-            case SyncRequest():
-                _append(effects, self._block_server.on_sync(peer, message, self.engine.height))
-            case SyncResponse():
-                self._on_sync_response(peer, message, now)
-            case EvidenceMessage():
-                effects.extend(self._components.evidence.on_evidence(peer, message))
+            case L1Vote():
+                self._components.l1_certifier.on_vote(peer, message)
             case SignedDigest():
-                conflicts = self._components.find_conflicts(message)
-                effects.extend(self._components.evidence.on_signed_digest(peer, message, conflicts))
-            case GetSnapshot():
-                _append(effects, self._components.snapshot_server.on_get_snapshot(peer, message))
-            case SnapshotOffer():
-                self._components.state_sync.on_offer(peer, message, now)
-            case GetSnapshotChunk():
-                _append(effects, self._components.snapshot_server.on_get_chunk(peer, message))
-            case SnapshotChunk():
-                self._components.state_sync.on_chunk(peer, message, now)
+                components = self._components
+                found = components.evidence.on_signed_digest(peer, message, components.find_conflicts(message))
+                effects.extend(components.address(found))
+            case _:
+                return None
         return True
 
     def _on_timer(self, now: Instant) -> None:
         self._mempool.on_timer(now)
         self._consensus.on_timer(now)
 
-    def _on_peer_connected(self, peer: ValidatorIndex, effects: list[out.Effect]) -> None:
-        """Send HELLO and resend recent messages that the previous connection may have lost (F5)."""
+    def _on_peer_connected(self, peer: ValidatorId, effects: list[out.Effect]) -> None:
         self._components.peers[peer] = None
         self._block_sync.on_connected(peer)
         self._components.state_sync.on_connected(peer)
-        head = self._consensus.head
+        self._components.epoch_sync.on_connected(peer)
+        self._greet(peer, effects)
+        self._components.attestations.on_connected()
+        effects.extend(self._components.evidence.on_connected(peer))
+
+    def _greet(self, peer: ValidatorId, effects: list[out.Effect]) -> None:
+        """Send HELLO and resend recent messages that the peer may have lost or dropped (F5, E6)."""
         hello = Hello(
             PROTOCOL_VERSION,
             self._config.genesis.chain_id,
-            self._components.committee.epoch,
+            self._committee.epoch,
             self._consensus.view,
-            head.height,
+            self._consensus.head.height,
             self._consensus.finalized_view,
             self._consensus.finalized_digest,
             self._consensus.get_hello_certificates(),
             self._consensus.get_hello_votes(),
             self._lanes.make_full_have(),
+            self._components.follower.epoch,
         )
         effects.append(out.Send(peer, hello))
-        proposal = self._consensus.get_own_proposal()
-        if proposal is not None:
-            effects.append(out.Send(peer, proposal))
-        self._certifier.send_recent(peer)
-        self._components.attestations.on_connected()
-        effects.extend(self._components.evidence.on_connected(peer))
+        if (index := self._find_sender(peer, self._committee.epoch)) is not None:
+            proposal = self._consensus.get_own_proposal()
+            if proposal is not None:
+                effects.append(out.Send(peer, proposal))
+            self._certifier.send_recent(index)
+            self._components.l1_certifier.send_recent(index)
 
-    def _on_peer_disconnected(self, peer: ValidatorIndex) -> None:
+    def _on_peer_disconnected(self, peer: ValidatorId) -> None:
         self._components.peers.pop(peer, None)
-        self._consensus.on_disconnected(peer)
-        self._lanes.on_disconnected(peer)
+        if (index := self._committee.indices.get(peer)) is not None:
+            self._consensus.on_disconnected(index)
+            self._lanes.on_disconnected(index)
         self._block_sync.on_disconnected(peer)
         self._components.state_sync.on_disconnected(peer)
+        self._components.epoch_sync.on_disconnected(peer)
 
-    def _on_hello(self, peer: ValidatorIndex, hello: Hello, now: Instant) -> None:
-        """Process a peer's handshake, which reports its height, certificates, votes and batches (F5, L2b)."""
+    def _on_hello(self, peer: ValidatorId, hello: Hello, effects: list[out.Effect], now: Instant) -> None:
+        """Process a peer's handshake, which reports its epoch, height, certificates, votes and batches (F5, L2b)."""
         if hello.version != PROTOCOL_VERSION or hello.chain_id != self._config.genesis.chain_id:
             raise PeerError(f"hello: validator {peer} (version {hello.version}) has a different version or chain id")
+        earlier = self._components.peers.get(peer)
+        if earlier is not None and hello.epoch < earlier.epoch:
+            raise PeerError(f"hello: validator {peer} has returned from epoch {earlier.epoch} to {hello.epoch}")
         self._block_sync.on_peer_height(peer, hello.finalized_height)
-        for certificate in hello.certificates:
-            self._consensus.on_certificate(certificate, now)
-        for vote in hello.votes:
-            self._consensus.on_vote(peer, vote, now)
-        self._lanes.on_hello(peer, hello.have)
-        self._components.confirm_lane(peer, hello.have)
-        # Store this only after validation, because it is replayed when a snapshot is installed.
-        self._components.peers[peer] = hello.have
+        self._components.epoch_sync.on_claim(peer, hello.newest_epoch)
+        if (index := self._find_sender(peer, hello.epoch)) is not None:
+            for certificate in hello.certificates:
+                self._consensus.on_certificate(certificate, now)
+            for vote in hello.votes:
+                self._consensus.on_vote(index, vote, now)
+            self._lanes.on_hello(index, hello.have)
+            self._components.confirm_lane(index, hello.have)
+            # mutant: late_peer_not_greeted
+            if (
+                earlier is not None and earlier.epoch < hello.epoch
+            ):  # The peer has dropped this epoch's messages so far.
+                self._greet(peer, effects)
+        self._components.peers[peer] = hello
 
-    def _on_sync_response(self, peer: ValidatorIndex, response: SyncResponse, now: Instant) -> None:
+    def _on_sync_response(self, peer: ValidatorId, response: SyncResponse, now: Instant) -> None:
         """Verify synced blocks and pass their batches to the lanes and their headers to consensus (R2)."""
         blocks = self._block_sync.verify_response(peer, response, self._components.pipeline.delivered)
-        if response.commitment is not None:
+        if response.commitment is not None and response.commitment.epoch == self._committee.epoch:
             self._certifier.on_certificate(response.commitment)
+        if response.epoch_change is not None:
+            self._components.epoch_end.on_changes((response.epoch_change,))
         if not blocks:
             return
         self._lanes.add_verified((batch for block in blocks for batch in block.batches), now)
@@ -392,15 +509,14 @@ class Replica:
     def _on_items_submitted(self, request: int, items: tuple[bytes, ...], now: Instant) -> None:
         """Check the items that pass screening and fit the admission window. The rest are never decoded (O6, O8)."""
         screened = self._components.screen.reserve(items, self._mempool.client_window)
-        self._submissions_rejected += screened.excess > 0
+        self._counters["submissions_rejected"] += screened.excess > 0
         check = SubmissionCheck(request, screened.items, screened, now.mono_ms)
         self._on_checked(self._checks.start(check), now)
 
-    def _on_items_gossiped(self, event: events.ItemsGossiped, now: Instant) -> None:
-        if self._config.is_gossip_enabled:
-            screened = self._components.screen.reserve(event.items, self._mempool.gossip_window)
-            check = GossipCheck(screened.items, screened.charges, now.mono_ms)
-            self._on_checked(self._checks.start(check, event.checked), now)
+    def _admit_gossiped(self, event: events.ItemsGossiped, now: Instant) -> None:
+        screened = self._components.screen.reserve(event.items, self._mempool.gossip_window)
+        check = GossipCheck(screened.items, screened.charges, now.mono_ms)
+        self._on_checked(self._checks.start(check, event.checked), now)
 
     def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""
@@ -415,13 +531,21 @@ class Replica:
                 self._mempool.gossip_window.release(charges)
                 self._mempool.on_gossiped(results, now, now.mono_ms - received_ms)
                 self._components.relay.on_gossiped(results)
+            case RequeueCheck():
+                self._mempool.restore(results, now, is_batched=False)
             case BatchCheck(_, lane):
-                if lane == self._config.index:
+                if lane == self._components.index:
                     self._mempool.restore(results, now)
                 self._components.attestations.on_batch(results)
                 # A finalized block may have been waiting for this check.
-                return lane == self._config.index or self._components.pipeline.lag > 0 or self._consensus.is_due(now)
+                return (
+                    lane == self._components.index or self._components.pipeline.lag > 0 or self._consensus.is_due(now)
+                )
         return True
+
+
+def _list_items(batches: Iterable[Batch]) -> tuple[bytes, ...]:
+    return tuple(item for batch in batches for item in decode_payload(batch.payload))
 
 
 def _append(effects: list[out.Effect], effect: out.Effect | None) -> None:

@@ -10,6 +10,7 @@ signed votes and no longer signs. Executors are dedicated nodes that run an exte
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 
@@ -17,7 +18,7 @@ from sequencer.interop.attester import ExecutorStatus
 from sequencer.replica.components import Components
 from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES
 from sequencer.sync.backward_sync import MAX_PROVEN_DIGESTS
-from sequencer.types.primitives import Height, TableBounds, View
+from sequencer.types.primitives import Epoch, Height, TableBounds, View
 
 
 def collect_bounds(components: Components, now_ms: int) -> TableBounds:
@@ -28,7 +29,7 @@ def collect_bounds(components: Components, now_ms: int) -> TableBounds:
     """
     # Either value can trail the other after a restart or while headers are missing.
     final_view = min(components.consensus.head.view, components.consensus.finalized_view)
-    peers = components.committee.size - (components.config.index is not None)
+    peers = len(components.make_membership().validators) - (components.index is not None)
     return {
         **components.consensus.get_bounds(),
         **components.lanes.get_bounds(now_ms, components.consensus.view - final_view),
@@ -58,6 +59,7 @@ class ReplicaStatistics:
     """The safety violation that made the node stop signing, if any."""
     clock_skew_ms: int | None
     """The local wall clock minus block time, or None while that is unknown."""
+    epoch: Epoch
     view: View
     finalized_view: View
     finalized_height: Height
@@ -80,7 +82,7 @@ class ReplicaStatistics:
     gossip_received: int
     gossip_included: int
     peers: tuple[int, ...]
-    """The indices of the connected validators."""
+    """The ids of the connected validators."""
     following: int | None
     """The validator from which this full node is fetching blocks, if any."""
     sync_state: str | None
@@ -93,15 +95,33 @@ class ReplicaStatistics:
     """Event counts by name."""
 
 
-def collect_statistics(components: Components, submissions_rejected: int, messages_rejected: int) -> ReplicaStatistics:
-    """Combine the components' statistics with the two counters that `Replica` maintains itself."""
-    mempool = components.mempool.counters
+def collect_epoch_counters(components: Components) -> dict[str, int]:
+    """Return the counters of the components that are rebuilt for each epoch and snapshot."""
     lanes = components.lanes.counters
+    return {
+        "batches_out_of_window": lanes.batches_out_of_window,
+        "batches_rejected": lanes.batches_rejected,
+        "batches_pushed": lanes.batches_pushed,
+        "fetch_cache_misses": lanes.fetch_cache_misses,
+        "views_nullified": components.consensus.views_nullified,
+        **asdict(components.consensus.counters),
+        **components.lanes.bound_counters,
+        "commitment_votes_evicted": components.certifier.votes_evicted,
+        "evidence_rejected": components.evidence.rejected,
+        "evidence_corrupt": components.evidence.corrupt,
+        "evidence_undecodable": components.evidence.undecodable,
+    }
+
+
+def collect_statistics(components: Components, own_counters: Counter[str]) -> ReplicaStatistics:
+    """Combine the components' statistics with the counters of `Replica` and of its earlier components."""
+    mempool = components.mempool.counters
     return ReplicaStatistics(
         role=components.role,
         observer_reason=components.observer_reason,
         clock_skew_ms=components.clock_skew.skew_ms,
         alarm=components.alarm,
+        epoch=components.committee.epoch,
         view=components.consensus.view,
         finalized_view=components.consensus.finalized_view,
         finalized_height=components.consensus.head.height,
@@ -128,14 +148,7 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
             "items_expired": mempool.expired,
             "items_evicted": mempool.evicted,
             "items_requeued": mempool.requeued,
-            "batches_out_of_window": lanes.batches_out_of_window,
-            "batches_rejected": lanes.batches_rejected,
-            "batches_pushed": lanes.batches_pushed,
-            "fetch_cache_misses": lanes.fetch_cache_misses,
-            "views_nullified": components.consensus.views_nullified,
-            **asdict(components.consensus.counters),
-            **components.lanes.bound_counters,
-            "commitment_votes_evicted": components.certifier.votes_evicted,
+            **{name: count + own_counters[name] for name, count in collect_epoch_counters(components).items()},
             "sync_requests": components.block_sync.requests_sent,
             "sync_requests_rejected": components.block_server.requests_rejected,
             "sync_snapshot_rounds": components.state_sync.counters.rounds,
@@ -147,12 +160,9 @@ def collect_statistics(components: Components, submissions_rejected: int, messag
             "snapshot_requests_rejected": components.snapshot_server.requests_rejected,
             "events_dropped_installing": components.installer.events_dropped,
             **components.relay.get_counters(),
-            "submissions_rejected": submissions_rejected,
-            "messages_rejected": messages_rejected,
+            "submissions_rejected": own_counters["submissions_rejected"],
+            "messages_rejected": own_counters["messages_rejected"],
             **components.attestations.get_counters(),
             "evidence_held": len(components.evidence.held),
-            "evidence_rejected": components.evidence.rejected,
-            "evidence_corrupt": components.evidence.corrupt,
-            "evidence_undecodable": components.evidence.undecodable,
         },
     )

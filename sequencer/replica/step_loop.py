@@ -54,10 +54,12 @@ class StepLoop:
         components, lag = self._components, self._advance(effects, now)
         components.mempool.on_certified(components.certifier.certified_height, now)
         effects.extend(components.checks.output.drain())
+        self._poll_epoch_end(effects, now)
         self._poll_sync(effects, now)
-        effects.extend(components.lanes.output.effects.drain())
+        self._collect(components.lanes.output.effects, effects)
         self._collect_consensus(effects, now)
-        effects.extend(components.certifier.output.effects.drain())
+        self._collect(components.certifier.output.effects, effects)
+        self._collect(components.l1_certifier.effects, effects)
         effects.extend(components.mempool.output.responses.drain())
         effects.extend(components.mempool.output.gossip.drain())
         if components.alarm is None:
@@ -73,9 +75,27 @@ class StepLoop:
             components.certifier.output.evidence,
         ):
             if queue:
-                effects.extend(components.evidence.on_candidates(queue.drain(), now))
+                effects.extend(components.address(components.evidence.on_candidates(queue.drain(), now)))
         if components.state_sync.has_requested:
             self._install_snapshot(effects, now)
+
+    def _collect(self, queue: out.OutputQueue[out.Effect], effects: list[out.Effect]) -> None:
+        """Move the effects of one of the epoch's components, which name peers by index, to `effects`."""
+        if queue:
+            effects.extend(self._components.address(queue.drain()))
+
+    def _poll_epoch_end(self, effects: list[out.Effect], now: Instant) -> None:
+        """Assemble, store and request proofs of epoch changes (E5, E6)."""
+        components = self._components
+        components.epoch_end.poll(None if components.keys is None else components.keys.l1_key)
+        if components.epoch_end.output:
+            effects.extend(components.epoch_end.output.drain())
+            components.update_block_sync()
+            components.state_sync.on_committee(components.follower.committee, now)
+            if components.follower.epoch > components.committee.epoch + 1:
+                effects.append(out.UpdateMembership(components.make_membership()))
+        request = components.epoch_sync.poll(components.follower.epoch, components.epoch_end.awaited_epoch, now)
+        effects.extend(() if request is None else (request,))
 
     def _advance(self, effects: list[out.Effect], now: Instant) -> int:
         """Run lanes, consensus and execution to a fixed point. Return the number of unexecuted finalized blocks."""
@@ -100,11 +120,17 @@ class StepLoop:
         components, delivered = self._components, self._components.pipeline.delivered.height
         self._snapshot_need = components.snapshot_need
         effects.extend(components.state_sync.poll(delivered, self._snapshot_need, now))
-        if not components.state_sync.is_busy(self._snapshot_need):
+        if self._may_sync_blocks:
             request = components.block_sync.poll(
                 delivered, self._blocked_since_ms, now, components.consensus.head.height
             )
             effects.extend(() if request is None else (request,))
+
+    @property
+    def _may_sync_blocks(self) -> bool:
+        """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
+        components = self._components
+        return not (components.pipeline.delivered.is_closing or components.state_sync.is_busy(self._snapshot_need))
 
     def _update_peer_heights(self) -> None:
         """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
@@ -112,7 +138,7 @@ class StepLoop:
         for signers, height in (components.consensus.get_finalizers(), components.certifier.get_certifiers()):
             if height > self._inferred_height:
                 self._inferred_height = height
-                for peer in signers:
+                for peer in (components.committee.validators[signer].id for signer in signers):
                     if peer in components.peers:
                         components.block_sync.on_peer_height(peer, height)
 
@@ -143,10 +169,10 @@ class StepLoop:
         )
 
     def get_sync_timer(self) -> int | None:
-        """Return the monotonic time in milliseconds at which block sync or state sync next needs polling."""
+        """Return the monotonic time in milliseconds at which any kind of sync next needs polling."""
         components = self._components
-        timer = components.state_sync.get_timer(self._snapshot_need)
-        if components.state_sync.is_busy(self._snapshot_need):
+        timer = get_earliest(components.state_sync.get_timer(self._snapshot_need), components.epoch_sync.get_timer())
+        if not self._may_sync_blocks:
             return timer
         return get_earliest(timer, components.block_sync.get_timer(self._blocked_since_ms))
 
@@ -186,7 +212,7 @@ class StepLoop:
 
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
         """Persist and index an executed block, notify the components, and save a snapshot if one is due."""
-        effects.extend(self._components.lanes.output.effects.drain())
+        self._collect(self._components.lanes.output.effects, effects)
         effects.append(out.PersistBlock(done.block))
         effects.append(out.StoreExecution(done.executed))
         self._components.certifier.on_executed(done.executed)
@@ -200,7 +226,7 @@ class StepLoop:
         own = [
             checked.id
             for batch, checks in zip(done.block.batches, done.checked, strict=True)
-            if batch.header.lane == self._components.config.index
+            if batch.header.lane == self._components.index
             for _, checked in checks
             if isinstance(checked, ClientItem)
         ]
@@ -212,7 +238,7 @@ class StepLoop:
             touched, own, self._components.engine.height, now, consumers, over_capacity, sum_gas_used(done.executed)
         )
         self._apply_slowdown()
-        engine, schedule = self._components.engine, self._components.recovered.snapshot_schedule
+        engine, schedule = self._components.engine, self._components.snapshot_schedule
         schedule.record(done.block, done.executed)
         if schedule.is_due(engine):
             schedule.reset(engine)
@@ -230,17 +256,17 @@ class StepLoop:
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
         """Collect the consensus effects. A pending HAVE is sent along with a notarize or nullify vote (L4)."""
         votes = self._components.consensus.output.effects.drain()
-        effects.extend(votes)
+        effects.extend(self._components.address(votes))
         if votes and any(map(_is_first_round_vote, votes)):
             self._components.lanes.flush_have(now)
-            effects.extend(self._components.lanes.output.effects.drain())
+            self._collect(self._components.lanes.output.effects, effects)
 
     def _get_block_sources(self) -> Sequence[ValidatorIndex]:
         """Return the peers to ask for a finalized block's batches, starting with those that finalized it (L6)."""
-        config, finalization = self._components.config, self._components.consensus.finalization
+        finalization = self._components.consensus.finalization
         signers = () if finalization is None else finalization.signers
         validators = dict.fromkeys((*signers, *range(self._components.committee.size)))
-        return tuple(peer for peer in validators if peer != config.index)
+        return tuple(peer for peer in validators if peer != self._components.index)
 
 
 def _is_first_round_vote(effect: out.Effect) -> bool:

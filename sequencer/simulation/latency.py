@@ -28,6 +28,7 @@ from sequencer.types.item import CheckedItem, SignedBundle, check_item
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.types.peer_messages import PeerMessage, encode_message
 from sequencer.types.primitives import Digest
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import VoteRecord
 
 REGIONS = (
@@ -238,7 +239,7 @@ class _LatencyRun:
         for index, validator in enumerate(self._genesis.validators):
             signer = scheme.make_signer(validator.name)
             is_optimistic = self.options.is_optimistic
-            config = ReplicaConfig(self._genesis, index, signer, self._verifier, is_optimistic=is_optimistic)
+            config = ReplicaConfig(self._genesis, (PrivateKeys(signer),), self._verifier, is_optimistic=is_optimistic)
             nodes.append(SimulatedNode(environment, config, index, 0))
             nodes[-1].sync_us = (0, 0)
         return nodes

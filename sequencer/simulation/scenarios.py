@@ -258,7 +258,7 @@ def late_notarization(harness: ScenarioHarness) -> bool:
     harness.nodes[0].store.sync()
     harness.nodes[0].boot()
     message = compute_signing_bytes(harness.simulation.genesis.chain_id, 0, SignatureKind.NOTARIZE, 3, digest)
-    signers = [peer.config.signer for peer in harness.nodes[1:]]
+    signers = [peer.config.keys[0].signer for peer in harness.nodes[1:]]
     signatures = tuple(signer.sign(message) for signer in signers if signer is not None)
     harness.nodes[0].on_message(1, Certificate(VoteKind.NOTARIZE, 0, 3, digest, encode_signers((1, 2, 3)), signatures))
     harness.advance(1)
@@ -362,7 +362,7 @@ def malformed_evidence(harness: ScenarioHarness) -> bool:
     """A malformed nullify vote that names a block must not produce evidence that fails to verify (X3)."""
     byzantine, view, digest = harness.get_leader(2), 5, bytes([7]) * 32
     harness.simulation.history.faulty.add(byzantine)
-    signer = harness.nodes[byzantine].config.signer
+    signer = harness.nodes[byzantine].config.keys[0].signer
     assert signer is not None
     finalize, nullify = (
         signer.sign(compute_signing_bytes(harness.simulation.genesis.chain_id, 0, kind, view, digest))
@@ -396,7 +396,7 @@ def skipped_view(harness: ScenarioHarness) -> bool:
             parent_digest=parent.digest,
             cut=parent.cut,
         )
-        signer = harness.nodes[byzantine].config.signer
+        signer = harness.nodes[byzantine].config.keys[0].signer
         assert signer is not None
         message = compute_signing_bytes(
             harness.simulation.genesis.chain_id, 0, SignatureKind.PROPOSAL, forged_header.view, forged_header.digest
@@ -546,10 +546,10 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
 def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:
     """Return a batch signed by the lane's owner. Different labels give conflicting batches."""
     config = harness.nodes[lane].config
-    assert config.signer is not None
+    assert config.keys[0].signer is not None
     payload = encode_payload((make_item(harness, 0, channel=label),))
     header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
-    signature = config.signer.sign(header.compute_signing_bytes(config.genesis.chain_id))
+    signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.chain_id))
     return Batch(header, signature, payload)
 
 

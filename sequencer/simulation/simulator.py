@@ -50,6 +50,7 @@ from sequencer.simulation.trace import Recorder, Trace
 from sequencer.types.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.types.genesis import Genesis, GenesisValidator
 from sequencer.types.item import check_item
+from sequencer.types.private_keys import PrivateKeys
 
 PROGRESS_US = 10 * SECOND
 """The network must make progress within this time after the faults end (I12)."""
@@ -221,12 +222,12 @@ class Simulation:
 
     def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
-        config = ReplicaConfig(self.genesis, index, signer, self._verifier, cached_check=self._check_item)
+        config = ReplicaConfig(self.genesis, (PrivateKeys(signer),), self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
         recording_signer = RecordingSigner(signer, index, self.genesis, self.history.add_signed)
         environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
-        config = replace(config, signer=recording_signer)
+        config = replace(config, keys=(PrivateKeys(recording_signer),))
         node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
         node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node

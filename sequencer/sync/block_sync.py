@@ -1,14 +1,17 @@
 """Download finalized blocks by height from untrusted peers (R2).
 
-A validator uses block sync when it falls behind or lacks data. A full node takes no part in consensus and syncs
-continuously. The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
+A validator uses block sync when it falls behind or lacks data. A node outside the committee, or in an epoch that has
+ended, syncs continuously.
+The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
 
 A response is accepted or rejected as a whole. Its headers must extend the last block delivered to execution, and the
-last header must be proven final. It must contain either no batches or exactly those that the blocks order.
+last header must be proven final, by a finalization or by the proof of its epoch's end. It must contain either no
+batches or exactly those that the blocks order.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
@@ -19,8 +22,10 @@ from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.committee import Committee
 from sequencer.types.effects import Send
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.l1 import L1Config
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
-from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
+from sequencer.types.primitives import Digest, Height, Instant, ValidatorId
 from sequencer.types.vote import VoteKind
 
 MIN_BEHIND_HEIGHTS = 8
@@ -32,7 +37,7 @@ RESPONSE_TIMEOUT_MS = 2_000
 
 @dataclass(frozen=True, slots=True)
 class _PendingRequest:
-    peer: ValidatorIndex
+    peer: ValidatorId
     from_height: Height
     until_ms: int
 
@@ -41,32 +46,58 @@ class BlockSync:
     """Sends one request at a time, choosing peers round-robin."""
 
     def __init__(
-        self, chain_id: Digest, committee: Committee, verifier: Verifier, rotation: PeerRotation | None = None
+        self,
+        chain_id: Digest,
+        committee: Committee,
+        verifier: Verifier,
+        rotation: PeerRotation | None = None,
+        l1: L1Config | None = None,
     ) -> None:
         """A full node passes `rotation` in order to sync continuously."""
         self._chain_id = chain_id
         self._committee = committee
+        self.peer_committee = committee
+        """The newest known committee, by whose powers the claims of peers are weighed."""
+        self._l1 = l1
         self._verifier = verifier
         self.rotation = rotation
         self._is_waiting = False
-        self._heights: dict[ValidatorIndex, Height] = {}
+        self._heights: dict[ValidatorId, Height] = {}
         self._highest: Height = 0
         """The greatest height ever reported, which avoids scanning all peers on each poll."""
         self._source_height: Height = 0
         """The height that the peer of the latest response reported."""
         self._pending: _PendingRequest | None = None
-        self._late: set[ValidatorIndex] = set()
+        self._late: set[ValidatorId] = set()
         """Peers with an abandoned request. One late response from each is still accepted."""
-        self._last_peer: ValidatorIndex = -1
+        self._last_peer: ValidatorId = -1
         self._retry_ms = 0
         self._requested_at: Height | None = None
         """The delivered height at the time of the last request."""
-        self._pruned: set[ValidatorIndex] = set()
+        self._pruned: set[ValidatorId] = set()
         self._pruned_at: Height = 0
         self.backward_sync = BackwardSync()
         self.requests_sent = 0
 
-    def on_peer_height(self, peer: ValidatorIndex, height: Height) -> None:
+    def rebind(self, committee: Committee) -> None:
+        """Continue from a snapshot or in a new epoch, discarding the requests that refer to the previous head."""
+        self._committee = committee
+        self._pending = None
+        self._is_waiting = False
+        self._late.clear()
+        self._pruned.clear()
+        self.backward_sync.clear()
+
+    def set_continuous(self, is_continuous: bool, peers: Iterable[ValidatorId]) -> None:
+        """Choose whether to request blocks from the connected `peers` all the time or only when behind."""
+        if is_continuous and self.rotation is None:
+            self.rotation = PeerRotation()
+            for peer in peers:
+                self.rotation.on_connected(peer)
+        elif not is_continuous:
+            self.rotation = None
+
+    def on_peer_height(self, peer: ValidatorId, height: Height) -> None:
         """Record that a peer claims to have finalized `height`."""
         self._heights[peer] = max(height, self._heights.get(peer, 0))
         self._highest = max(height, self._highest)
@@ -76,12 +107,12 @@ class BlockSync:
         limit = height + MIN_BEHIND_HEIGHTS
         return self._weak_quorum_reached(limit) or (self.rotation is not None and self._source_height >= limit)
 
-    def on_connected(self, peer: ValidatorIndex) -> None:
+    def on_connected(self, peer: ValidatorId) -> None:
         """Add a peer to a full node's rotation."""
         if self.rotation is not None:
             self.rotation.on_connected(peer)
 
-    def on_disconnected(self, peer: ValidatorIndex) -> None:
+    def on_disconnected(self, peer: ValidatorId) -> None:
         """Discard a peer's state and cancel any request to it."""
         if self.rotation is not None:
             self.rotation.on_disconnected(peer)
@@ -140,7 +171,7 @@ class BlockSync:
         return None if blocked_since_ms is None else max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
 
     def verify_response(
-        self, peer: ValidatorIndex, response: SyncResponse, head: BlockHeader
+        self, peer: ValidatorId, response: SyncResponse, head: BlockHeader
     ) -> tuple[FinalizedBlock, ...]:
         """Return the verified blocks that extend `head`. An unsolicited or outdated response yields none.
 
@@ -156,6 +187,8 @@ class BlockSync:
             self._pending = None
         self._source_height = response.newest
         blocks = tuple(block for block in response.blocks if block.header.height > head.height)
+        if blocks and blocks[0].header.epoch > head.epoch:
+            return ()  # The request preceded a restart or the end of this epoch.
         if not blocks and is_late and response.blocks:
             return ()  # Another peer has already supplied these blocks.
         if not blocks:
@@ -171,10 +204,10 @@ class BlockSync:
             return ()
         try:
             if is_backward:
-                blocks = self._sync_backwards(peer, blocks, head)
+                blocks = self._sync_backwards(peer, blocks, head, response.epoch_change)
             self._verify_links(blocks, head)
             if not is_backward:
-                self._verify_finalization(blocks[-1])
+                self._verify_finalization(blocks[-1], response.epoch_change)
             _verify_batches(blocks, head)
             for block in blocks:
                 self._verify_batch_signatures(block)
@@ -185,7 +218,7 @@ class BlockSync:
         return blocks
 
     def _sync_backwards(
-        self, peer: ValidatorIndex, blocks: tuple[FinalizedBlock, ...], head: BlockHeader
+        self, peer: ValidatorId, blocks: tuple[FinalizedBlock, ...], head: BlockHeader, change: EpochChange | None
     ) -> tuple[FinalizedBlock, ...]:
         """Return the proven blocks if they reach down to `head`. Otherwise record where to continue and return none.
 
@@ -196,9 +229,9 @@ class BlockSync:
         proven = run[: self.backward_sync.count_proven(run)]
         if not proven or (is_consecutive and len(proven) < len(run)):
             proven = run if is_consecutive else blocks[-1:]
-            self._verify_finalization(proven[-1])
+            self._verify_finalization(proven[-1], change)
         elif proven[-1].finalization is not None:  # Verify it anyway, because this node will store and serve it.
-            self._verify_finalization(proven[-1])
+            self._verify_finalization(proven[-1], change)
         lowest = proven[0].header
         if lowest.height == head.height + 1:
             return proven
@@ -207,7 +240,7 @@ class BlockSync:
             self.rotation.on_failure(peer)
         return ()
 
-    def _skip_peer(self, peer: ValidatorIndex) -> None:
+    def _skip_peer(self, peer: ValidatorId) -> None:
         """Switch peers after a response that leaves a gap above the head.
 
         The peer is not necessarily faulty. It may have responded to a request made before a restart that lost this
@@ -218,7 +251,7 @@ class BlockSync:
         if self.rotation is not None:
             self.rotation.on_failure(peer)
 
-    def _is_awaited(self, peer: ValidatorIndex, response: SyncResponse) -> bool:
+    def _is_awaited(self, peer: ValidatorId, response: SyncResponse) -> bool:
         """Return whether the response matches the current request and not an abandoned one."""
         if self._pending is None or self._pending.peer != peer:
             return False
@@ -235,7 +268,7 @@ class BlockSync:
                 self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
             )
             has_source = any(height > delivered and peer not in self._pruned for peer, height in candidates.items())
-            if not has_source or self._committee.is_weak_quorum(sorted(self._pruned)):
+            if not has_source or self._is_weak_quorum(self._pruned):
                 return SnapshotNeed.BLOCKS_PRUNED
         is_first_contact = self.rotation is not None and not has_requested
         return (
@@ -248,16 +281,12 @@ class BlockSync:
         """Return whether a weak quorum, and therefore a correct validator, has reached height `limit`."""
         if self._highest < limit:
             return False
-        return self._committee.is_weak_quorum(sorted(peer for peer, height in self._heights.items() if height >= limit))
+        return self._is_weak_quorum(peer for peer, height in self._heights.items() if height >= limit)
 
-    def on_snapshot_installed(self) -> None:
-        """Discard the requests and progress that refer to the previous head."""
-        self._pending = None
-        self._late.clear()
-        self._pruned.clear()
-        self.backward_sync.clear()
+    def _is_weak_quorum(self, peers: Iterable[ValidatorId]) -> bool:
+        return self.peer_committee.is_weak_quorum(self.peer_committee.select_members(peers))
 
-    def _record_pruned(self, peer: ValidatorIndex, delivered: Height) -> None:
+    def _record_pruned(self, peer: ValidatorId, delivered: Height) -> None:
         """Record that a peer claims to have pruned the block after `delivered` (L7)."""
         if self._pruned_at != delivered:
             self._pruned.clear()
@@ -273,7 +302,7 @@ class BlockSync:
         self._last_peer = peer
         return self._make_request(peer, delivered, now)
 
-    def _make_request(self, peer: ValidatorIndex, delivered: Height, now: Instant) -> Send:
+    def _make_request(self, peer: ValidatorId, delivered: Height, now: Instant) -> Send:
         start = self.backward_sync.find_start(delivered)
         self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
         self._requested_at = delivered
@@ -292,6 +321,8 @@ class BlockSync:
                 raise PeerError(
                     f"synced block {header.height} has the wrong epoch or number of lanes", check="sync.committee"
                 )
+            if header.is_suffix:
+                raise PeerError(f"synced block {header.height} follows the closing block", check="sync.suffix")
             parent = header
 
     def _verify_batch_signatures(self, block: FinalizedBlock) -> None:
@@ -304,8 +335,11 @@ class BlockSync:
                     check="sync.batch_signature",
                 )
 
-    def _verify_finalization(self, last: FinalizedBlock) -> None:
+    def _verify_finalization(self, last: FinalizedBlock, change: EpochChange | None) -> None:
         certificate = last.finalization
+        if certificate is None and change is not None and change.commitment.block_digest == last.header.digest:
+            change.verify(self._chain_id, self._l1, self._committee, self._verifier)
+            return
         if certificate is None or certificate.kind is not VoteKind.FINALIZE:
             raise PeerError(f"synced block {last.header.height} carries no finalization", check="sync.no_finalization")
         if certificate.digest != last.header.digest or certificate.view != last.header.view:

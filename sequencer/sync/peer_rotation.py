@@ -6,7 +6,7 @@ withholding validator can delay the node only briefly.
 
 from __future__ import annotations
 
-from sequencer.types.primitives import Instant, ValidatorIndex
+from sequencer.types.primitives import Instant, ValidatorId
 
 ROTATION_INTERVAL_MS = 10_000
 MIN_REQUEST_INTERVAL_MS = 50
@@ -17,34 +17,34 @@ class PeerRotation:
     """A rate-limited round-robin over the connected validators."""
 
     def __init__(self) -> None:
-        self.peer: ValidatorIndex | None = None
+        self.peer: ValidatorId | None = None
         """The validator currently in use."""
         self.next_ms: int = 0
         """The earliest monotonic time of the next request."""
-        self._connected: dict[ValidatorIndex, None] = {}
+        self._connected: dict[ValidatorId, None] = {}
         self._since_ms: int = 0
-        self._last_peer: ValidatorIndex = -1
+        self._last_peer: ValidatorId = -1
 
     @property
-    def connected(self) -> tuple[ValidatorIndex, ...]:
+    def connected(self) -> tuple[ValidatorId, ...]:
         """The validators in the rotation."""
         return tuple(self._connected)
 
-    def on_connected(self, peer: ValidatorIndex) -> None:
+    def on_connected(self, peer: ValidatorId) -> None:
         """Add a validator to the rotation."""
         self._connected[peer] = None
 
-    def on_disconnected(self, peer: ValidatorIndex) -> None:
+    def on_disconnected(self, peer: ValidatorId) -> None:
         """Remove a validator from the rotation."""
         self._connected.pop(peer, None)
         self.on_failure(peer)
 
-    def on_failure(self, peer: ValidatorIndex) -> None:
+    def on_failure(self, peer: ValidatorId) -> None:
         """Move on to the next validator if `peer` is the current one."""
         if self.peer == peer:
             self.peer = None
 
-    def choose(self, now: Instant, pause_ms: int = 0) -> ValidatorIndex | None:
+    def choose(self, now: Instant, pause_ms: int = 0) -> ValidatorId | None:
         """Return the peer for a request, or None if it is too early or no peer is connected.
 
         The following request is delayed by at least `pause_ms`.

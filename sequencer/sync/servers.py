@@ -10,13 +10,16 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.types.block import FinalizedBlock
-from sequencer.types.effects import LoadBatches, LoadBlocks, LoadSnapshot, LoadSnapshotChunk, Send
-from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.effects import LoadBatches, LoadBlocks, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk, Send
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.events import BatchesLoaded, BlocksLoaded, EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
     MAX_SYNC_BLOCKS,
     Batches,
+    EpochChanges,
     GetBatches,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     SnapshotChunk,
@@ -24,10 +27,10 @@ from sequencer.types.peer_messages import (
     SyncRequest,
     SyncResponse,
 )
-from sequencer.types.primitives import Height, ValidatorIndex
+from sequencer.types.primitives import Height, ValidatorId, ValidatorIndex
 
-MAX_RESPONSE_BYTES = MAX_MESSAGE_BYTES - (64 << 10)
-"""The size budget of a response, which leaves space for the envelope and a commitment certificate."""
+MAX_RESPONSE_BYTES = MAX_MESSAGE_BYTES - (256 << 10)
+"""The size budget of a response, which leaves space for the envelope, a certificate and an epoch change."""
 
 # Upper bounds on encoded sizes, used to fill a response without encoding it.
 _BLOCK_OVERHEAD_BYTES = 1 << 10
@@ -40,12 +43,13 @@ _BATCH_OVERHEAD_BYTES = 512
 
 
 class BlockServer:
-    """Tracks the block and batch requests that are waiting for the store."""
+    """Tracks the requests for blocks, batches and epoch changes that are waiting for the store."""
 
     def __init__(self) -> None:
         self._next_request = 1
-        self._syncs: dict[int, ValidatorIndex] = {}
-        self._fetches: dict[int, tuple[ValidatorIndex, ValidatorIndex]] = {}
+        self._syncs: dict[int, ValidatorId] = {}
+        self._fetches: dict[int, tuple[ValidatorId, ValidatorIndex]] = {}
+        self._epoch_requests: dict[int, ValidatorId] = {}
         self.requests_rejected = 0
 
     @property
@@ -58,7 +62,7 @@ class BlockServer:
         """The number of batch requests in progress."""
         return len(self._fetches)
 
-    def on_sync(self, peer: ValidatorIndex, request: SyncRequest, executed: Height) -> LoadBlocks | Send | None:
+    def on_sync(self, peer: ValidatorId, request: SyncRequest, executed: Height) -> LoadBlocks | Send | None:
         """Load the requested blocks, or respond with none if they are above the `executed` height."""
         if peer in self._syncs.values():
             self.requests_rejected += 1
@@ -69,7 +73,7 @@ class BlockServer:
         self._syncs[number] = peer
         return LoadBlocks(number, request.from_height, request.count)
 
-    def on_fetch(self, peer: ValidatorIndex, request: GetBatches) -> LoadBatches | None:
+    def on_fetch(self, peer: ValidatorId, request: GetBatches) -> LoadBatches | None:
         """Load requested batches that are no longer in memory (L6)."""
         if any(requester == peer for requester, _ in self._fetches.values()):
             self.requests_rejected += 1
@@ -82,6 +86,20 @@ class BlockServer:
         """Respond to a batch request, unless the store found nothing."""
         peer, lane = self._fetches.pop(loaded.request, (None, 0))
         return Send(peer, make_batches_response(lane, loaded)) if peer is not None and loaded.batches else None
+
+    def on_get_epoch_changes(self, peer: ValidatorId, request: GetEpochChanges) -> LoadEpochChanges | None:
+        """Load the requested proofs of epoch changes (E6)."""
+        if peer in self._epoch_requests.values():
+            self.requests_rejected += 1
+            return None
+        number = self._allocate_number()
+        self._epoch_requests[number] = peer
+        return LoadEpochChanges(number, request.first)
+
+    def on_epoch_changes_loaded(self, loaded: EpochChangesLoaded) -> Send | None:
+        """Respond to a request for epoch changes."""
+        peer = self._epoch_requests.pop(loaded.request, None)
+        return None if peer is None else Send(peer, EpochChanges(loaded.changes))
 
     def _allocate_number(self) -> int:
         number, self._next_request = self._next_request, self._next_request + 1
@@ -110,10 +128,18 @@ def make_blocks_response(loaded: BlocksLoaded) -> SyncResponse:
     If there is no such prefix, send only the headers up to the first finalization. The peer then fetches the batches
     separately.
     """
-    blocks = _drop_unproven(_limit_size(loaded.blocks[:MAX_SYNC_BLOCKS])) or _drop_unproven(
-        _limit_size(_headers_only(loaded.blocks))
+    change = loaded.epoch_change
+    blocks = _drop_unproven(_limit_size(loaded.blocks[:MAX_SYNC_BLOCKS]), change) or _drop_unproven(
+        _limit_size(_headers_only(loaded.blocks, change)), change
     )
-    return SyncResponse(blocks, loaded.commitment if blocks else None, loaded.oldest, loaded.newest)
+    if not blocks:
+        return SyncResponse((), None, loaded.oldest, loaded.newest)
+    change = change if blocks[-1].header.is_closing else None
+    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change)
+
+
+def _is_proven(block: FinalizedBlock, change: EpochChange | None) -> bool:
+    return block.finalization is not None or (block.header.is_closing and change is not None)
 
 
 def _limit_size(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
@@ -130,16 +156,16 @@ def _limit_size(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...
     return blocks[:count]
 
 
-def _drop_unproven(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
+def _drop_unproven(blocks: tuple[FinalizedBlock, ...], change: EpochChange | None) -> tuple[FinalizedBlock, ...]:
     """Drop the blocks after the last finalization, which the peer could not verify."""
-    while blocks and blocks[-1].finalization is None:
+    while blocks and not _is_proven(blocks[-1], change):
         blocks = blocks[:-1]
     return blocks
 
 
-def _headers_only(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
+def _headers_only(blocks: tuple[FinalizedBlock, ...], change: EpochChange | None) -> tuple[FinalizedBlock, ...]:
     """Return the blocks up to the first finalization, without their batches."""
-    count = next((number for number, block in enumerate(blocks, 1) if block.finalization is not None), 0)
+    count = next((number for number, block in enumerate(blocks, 1) if _is_proven(block, change)), 0)
     return tuple(replace(block, batches=()) for block in blocks[:count])
 
 
@@ -148,8 +174,8 @@ class SnapshotServer:
 
     def __init__(self) -> None:
         self._next_request = 1
-        self._offers: dict[int, ValidatorIndex] = {}
-        self._chunks: dict[int, ValidatorIndex] = {}
+        self._offers: dict[int, ValidatorId] = {}
+        self._chunks: dict[int, ValidatorId] = {}
         self.requests_rejected = 0
         self.chunks_served = 0
 
@@ -158,12 +184,12 @@ class SnapshotServer:
         """The number of requests in progress."""
         return len(self._offers) + len(self._chunks)
 
-    def on_get_snapshot(self, peer: ValidatorIndex, request: GetSnapshot) -> LoadSnapshot | None:
+    def on_get_snapshot(self, peer: ValidatorId, request: GetSnapshot) -> LoadSnapshot | None:
         """Load the manifest of the latest snapshot above the requested height."""
         number = self._register(self._offers, peer)
         return None if number is None else LoadSnapshot(number, request.above)
 
-    def on_get_chunk(self, peer: ValidatorIndex, request: GetSnapshotChunk) -> LoadSnapshotChunk | None:
+    def on_get_chunk(self, peer: ValidatorId, request: GetSnapshotChunk) -> LoadSnapshotChunk | None:
         """Load the requested chunk."""
         number = self._register(self._chunks, peer)
         return None if number is None else LoadSnapshotChunk(number, request.height, request.index)
@@ -181,7 +207,7 @@ class SnapshotServer:
         self.chunks_served += 1
         return Send(peer, make_chunk(loaded))
 
-    def _register(self, table: dict[int, ValidatorIndex], peer: ValidatorIndex) -> int | None:
+    def _register(self, table: dict[int, ValidatorId], peer: ValidatorId) -> int | None:
         if peer in table.values():
             self.requests_rejected += 1
             return None

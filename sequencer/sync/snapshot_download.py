@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from sequencer.errors import PeerError
 from sequencer.types.effects import Send
 from sequencer.types.peer_messages import GetSnapshotChunk, SnapshotChunk
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.primitives import ValidatorId
 from sequencer.types.snapshot import SnapshotManifest, compute_chunk_digest
 
 MAX_OPEN_REQUESTS = 8
@@ -36,7 +36,7 @@ class SnapshotDownload:
     """Assigns chunks to providers and collects the responses."""
 
     def __init__(
-        self, manifest: SnapshotManifest, providers: Iterable[ValidatorIndex], now_ms: int, timeout_factor: int = 1
+        self, manifest: SnapshotManifest, providers: Iterable[ValidatorId], now_ms: int, timeout_factor: int = 1
     ) -> None:
         """`timeout_factor` multiplies the chunk timeout and the overall time allowance."""
         self.manifest = manifest
@@ -48,8 +48,8 @@ class SnapshotDownload:
         """The elapsed time at the last `poll`."""
         self._timeouts = dict.fromkeys(self.providers, 0)
         """The number of consecutive timeouts of each remaining provider."""
-        self._idle: deque[ValidatorIndex] = deque(self.providers)
-        self._open: dict[ValidatorIndex, _ChunkRequest] = {}
+        self._idle: deque[ValidatorId] = deque(self.providers)
+        self._open: dict[ValidatorId, _ChunkRequest] = {}
         self._missing: deque[int] = deque(range(len(manifest.chunks)))
         self._chunks: dict[int, bytes] = {}
 
@@ -68,7 +68,7 @@ class SnapshotDownload:
         received, count = len(self._chunks), len(self.manifest.chunks)
         return f"fetching the snapshot of height {self.manifest.height}: {received} of {count} chunks"
 
-    def drop(self, peer: ValidatorIndex) -> None:
+    def drop(self, peer: ValidatorId) -> None:
         """Stop using a provider and requeue its outstanding chunk."""
         self._timeouts.pop(peer, None)
         if peer in self._idle:
@@ -77,7 +77,7 @@ class SnapshotDownload:
         if request is not None:
             self._missing.appendleft(request.index)
 
-    def on_chunk(self, peer: ValidatorIndex, chunk: SnapshotChunk) -> int:
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk) -> int:
         """Store a requested chunk and return 1, or ignore an unrequested or empty one and return 0.
 
         Raises:
@@ -119,7 +119,7 @@ class SnapshotDownload:
             return None
         return b"".join(self._chunks[index] for index in range(len(self.manifest.chunks)))
 
-    def _on_timeout(self, peer: ValidatorIndex) -> None:
+    def _on_timeout(self, peer: ValidatorId) -> None:
         """Requeue the peer's chunk, and keep the peer unless it has reached the timeout limit."""
         timeouts = self._timeouts[peer] + 1
         self.drop(peer)

@@ -18,12 +18,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import PeerError
+from sequencer.errors import PeerError, UnknownEpochError
 from sequencer.sync.snapshot_download import SnapshotDownload
-from sequencer.types.committee import Committee
+from sequencer.types.committee import Committee, CommitteeSource
 from sequencer.types.effects import BanPeer, OutputQueue, Send
 from sequencer.types.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
-from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
+from sequencer.types.primitives import Digest, Height, Instant, ValidatorId
 from sequencer.types.snapshot import SnapshotManifest
 
 CONNECT_WAIT_MS = 1_000
@@ -73,6 +73,8 @@ class _Peer:
     is_requested: bool = False
     has_responded: bool = False
     manifest: SnapshotManifest | None = None
+    unverified: SnapshotManifest | None = None
+    """An offer from an epoch whose committee is not known yet. The peer has not responded until it is verified."""
 
 
 @dataclass(slots=True)
@@ -100,7 +102,7 @@ class FetchedSnapshot:
 
     manifest: SnapshotManifest
     data: bytes
-    providers: tuple[ValidatorIndex, ...]
+    providers: tuple[ValidatorId, ...]
     """The peers that offered the manifest."""
 
 
@@ -122,16 +124,20 @@ class StateSync:
         committee: Committee,
         verifier: Verifier,
         retain_heights: int,
-        own_index: ValidatorIndex | None,
+        own_index: int | None,
+        committees: CommitteeSource | None = None,
     ) -> None:
+        """`committee` is the newest known one. Without `committees`, only snapshots of its epoch can be verified."""
         self._chain_id = chain_id
-        self._committee = committee
+        self.committee = committee
+        """The newest known committee, by whose powers offers are ranked."""
+        self._committees = committees
         self._verifier = verifier
         self._retain_heights = retain_heights
         self._others_count = committee.size - (own_index is not None)
-        self._peers: dict[ValidatorIndex, _Peer] = {}
-        self._faulty: dict[ValidatorIndex, _FaultRecord] = {}
-        self._slow_until_ms: dict[ValidatorIndex, int] = {}
+        self._peers: dict[ValidatorId, _Peer] = {}
+        self._faulty: dict[ValidatorId, _FaultRecord] = {}
+        self._slow_until_ms: dict[ValidatorId, int] = {}
         self._phase = StateSyncPhase.IDLE
         self._deadline_ms = 0
         self._next_round_ms = 0
@@ -157,7 +163,7 @@ class StateSync:
             and download is not None
             and download.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS
         ):
-            return self._phase is StateSyncPhase.INSTALLING or self._committee.is_weak_quorum(download.providers)
+            return self._phase is StateSyncPhase.INSTALLING or self._is_weak_quorum(download.providers)
         return self._phase is not StateSyncPhase.IDLE or (need is SnapshotNeed.FAR_BEHIND and not self.has_requested)
 
     def describe(self) -> str | None:
@@ -170,21 +176,21 @@ class StateSync:
             return "installing a snapshot"
         return self._last_failure
 
-    def get_faulty_peers(self) -> dict[ValidatorIndex, str]:
+    def get_faulty_peers(self) -> dict[ValidatorId, str]:
         """Return the peers that have served invalid data since startup, with the latest reason for each."""
         return {peer: self._faulty[peer].reason for peer in sorted(self._faulty)}
 
-    def on_connected(self, peer: ValidatorIndex) -> None:
+    def on_connected(self, peer: ValidatorId) -> None:
         """Include a peer in future rounds."""
         self._peers[peer] = _Peer()
 
-    def on_disconnected(self, peer: ValidatorIndex) -> None:
+    def on_disconnected(self, peer: ValidatorId) -> None:
         """Discard a peer's offer and stop downloading from it."""
         self._peers.pop(peer, None)
         if self._download is not None:
             self._download.drop(peer)
 
-    def on_offer(self, peer: ValidatorIndex, offer: SnapshotOffer, now: Instant) -> None:
+    def on_offer(self, peer: ValidatorId, offer: SnapshotOffer, now: Instant) -> None:
         """Record a peer's offer if it was requested.
 
         Raises:
@@ -193,17 +199,38 @@ class StateSync:
         state = self._peers.get(peer)
         if state is None or not state.is_requested or state.has_responded:
             return
-        state.has_responded = True
-        if offer.manifest is not None:
-            try:
-                offer.manifest.verify(self._chain_id, self._committee, self._verifier)
-            except PeerError as error:
-                self.counters.snapshots_invalid += 1
-                self._record_fault(peer, str(error), now)
-                raise
-            state.manifest = offer.manifest
+        if offer.manifest is None:
+            state.has_responded = True
+        else:
+            self._verify_offer(peer, offer.manifest, now)
 
-    def on_chunk(self, peer: ValidatorIndex, chunk: SnapshotChunk, now: Instant) -> None:
+    def on_committee(self, committee: Committee, now: Instant) -> None:
+        """Learn a newer committee, and verify the offers that were waiting for it."""
+        self.committee = committee
+        for peer, state in sorted(self._peers.items()):
+            if state.unverified is not None:
+                try:
+                    self._verify_offer(peer, state.unverified, now)
+                except PeerError as error:
+                    self.output.bans.append(BanPeer(peer, str(error)))
+
+    def _verify_offer(self, peer: ValidatorId, manifest: SnapshotManifest, now: Instant) -> None:
+        state, epoch = self._peers[peer], manifest.header.epoch
+        try:
+            committee = self.committee if self._committees is None else self._committees.get_committee(epoch)
+        except UnknownEpochError:
+            state.unverified = manifest
+            return
+        state.has_responded, state.unverified = True, None
+        try:
+            manifest.verify(self._chain_id, committee, self._verifier)
+        except PeerError as error:
+            self.counters.snapshots_invalid += 1
+            self._record_fault(peer, str(error), now)
+            raise
+        state.manifest = manifest
+
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk, now: Instant) -> None:
         """Pass a chunk to the current download.
 
         Raises:
@@ -303,9 +330,7 @@ class StateSync:
         is_late = any(not state.has_responded for state in requested)
         if is_late and now.mono_ms < self._deadline_ms:
             return
-        if is_late and not self._committee.is_weak_quorum(
-            [peer for peer, state in self._peers.items() if state.has_responded]
-        ):
+        if is_late and not self._is_weak_quorum([peer for peer, state in self._peers.items() if state.has_responded]):
             self._increase_timeouts()
         lowest = delivered + (1 if need is SnapshotNeed.BLOCKS_PRUNED else self._retain_heights)
         manifest, providers = self._find_best(lowest, now)
@@ -315,9 +340,9 @@ class StateSync:
         self._download = SnapshotDownload(manifest, providers, now.mono_ms, self._timeout_factor)
         self._phase = StateSyncPhase.CHUNKS
 
-    def _find_best(self, lowest: Height, now: Instant) -> tuple[SnapshotManifest | None, list[ValidatorIndex]]:
+    def _find_best(self, lowest: Height, now: Instant) -> tuple[SnapshotManifest | None, list[ValidatorId]]:
         """Return the best manifest at or above height `lowest` and its providers, ranking by power and then height."""
-        groups: dict[tuple[Digest, ...], list[ValidatorIndex]] = {}
+        groups: dict[tuple[Digest, ...], list[ValidatorId]] = {}
         manifests: dict[tuple[Digest, ...], SnapshotManifest] = {}
         for peer in sorted(self._peers):
             manifest = self._peers[peer].manifest
@@ -328,7 +353,7 @@ class StateSync:
         if not groups:
             return None, []
         responsive = {key: [peer for peer in groups[key] if not self._is_slow(peer, now)] for key in groups}
-        best = max(groups, key=lambda key: (self._committee.get_power(responsive[key]), manifests[key].height, key))
+        best = max(groups, key=lambda key: (self._get_power(responsive[key]), manifests[key].height, key))
         return manifests[best], groups[best]
 
     def _fetch(self, download: SnapshotDownload, now: Instant) -> list[Send]:
@@ -362,19 +387,25 @@ class StateSync:
         self.output.fetched.clear()
         self._next_round_ms = next_round_ms
         for state in self._peers.values():
-            state.is_requested, state.has_responded, state.manifest = False, False, None
+            state.is_requested, state.has_responded, state.manifest, state.unverified = False, False, None, None
 
-    def _is_excluded(self, peer: ValidatorIndex, now: Instant) -> bool:
+    def _get_power(self, peers: Iterable[ValidatorId]) -> int:
+        return self.committee.get_power(self.committee.select_members(peers))
+
+    def _is_weak_quorum(self, peers: Iterable[ValidatorId]) -> bool:
+        return self.committee.is_weak_quorum(self.committee.select_members(peers))
+
+    def _is_excluded(self, peer: ValidatorId, now: Instant) -> bool:
         record = self._faulty.get(peer)
         return record is not None and now.mono_ms < record.until_ms
 
-    def _is_slow(self, peer: ValidatorIndex, now: Instant) -> bool:
+    def _is_slow(self, peer: ValidatorId, now: Instant) -> bool:
         return now.mono_ms < self._slow_until_ms.get(peer, 0)
 
-    def _record_slow(self, peers: Iterable[ValidatorIndex], now: Instant) -> None:
+    def _record_slow(self, peers: Iterable[ValidatorId], now: Instant) -> None:
         self._slow_until_ms.update(dict.fromkeys(peers, now.mono_ms + SLOW_PENALTY_MS))
 
-    def _record_fault(self, peer: ValidatorIndex, reason: str, now: Instant) -> None:
+    def _record_fault(self, peer: ValidatorId, reason: str, now: Instant) -> None:
         offences = 1 + (self._faulty[peer].offences if peer in self._faulty else 0)
         backoff_ms = min(MIN_FAULTY_BACKOFF_MS << (offences - 1), MAX_FAULTY_BACKOFF_MS)
         self._faulty[peer] = _FaultRecord(reason, offences, now.mono_ms + backoff_ms)

@@ -19,8 +19,11 @@ from sequencer.types.primitives import Cut, Digest, Epoch, Height, Signature, Ti
 from sequencer.types.vote import Certificate
 
 FLAG_OPTIMISTIC = 1
-FLAG_TAIL = 2
+"""Reserved. Validators do not vote for a header with this flag (V9)."""
+FLAG_SUFFIX = 2
+"""Marks a descendant of a closing block in the same epoch. It only helps to finalize that block (E4)."""
 FLAG_CLOSING = 4
+"""Marks the last block of an epoch that is executed (E3)."""
 
 
 class BlockHeader(WireStruct, frozen=True, dict=True):
@@ -33,14 +36,31 @@ class BlockHeader(WireStruct, frozen=True, dict=True):
     parent_digest: Digest
     time_ms: U64
     """Unix time, strictly greater than the parent's (V7)."""
-    flags: Annotated[int, Meta(ge=0, le=FLAG_OPTIMISTIC | FLAG_TAIL | FLAG_CLOSING)]
-    """Reserved for later protocol versions. Validators vote only for headers without flags (V9)."""
+    flags: Annotated[int, Meta(ge=0, le=FLAG_OPTIMISTIC | FLAG_SUFFIX | FLAG_CLOSING)]
     cut: Annotated[Cut, Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
 
     @cached_property
     def digest(self) -> Digest:
         """The hash by which votes and child blocks refer to this block."""
         return hash_tagged(Tag.BLOCK, encode(self))
+
+    @property
+    def is_closing(self) -> bool:
+        return bool(self.flags & FLAG_CLOSING)
+
+    @property
+    def is_suffix(self) -> bool:
+        return bool(self.flags & FLAG_SUFFIX)
+
+    def get_base(self, lanes: int) -> BlockHeader:
+        """Return the header that the next executed block names as its parent, given that block's number of lanes.
+
+        This is the header itself, unless it closes its epoch. The next epoch then starts, like the first, from a header
+        in view 0 with empty lanes, which is final by definition and has the closing block's height and time (E5).
+        """
+        if not self.is_closing:
+            return self
+        return BlockHeader(self.epoch + 1, 0, self.height, 0, self.digest, self.time_ms, 0, _make_empty_cut(lanes))
 
 
 class Proposal(WireStruct, frozen=True):
@@ -66,7 +86,18 @@ class FinalizedBlock(WireStruct, frozen=True):
 def make_genesis_header(epoch: Epoch, chain_id: Digest, time_ms: int, lanes: int) -> BlockHeader:
     """Return the header at view 0 and height 0, which is final by definition."""
     parent = hash_tagged(Tag.GENESIS_BLOCK, chain_id)
-    return BlockHeader(epoch, 0, 0, 0, parent, time_ms, 0, (Tip(0, ZERO_DIGEST),) * lanes)
+    return BlockHeader(epoch, 0, 0, 0, parent, time_ms, 0, _make_empty_cut(lanes))
+
+
+def _make_empty_cut(lanes: int) -> Cut:
+    return (Tip(0, ZERO_DIGEST),) * lanes
+
+
+def compute_flags(parent: BlockHeader, time_ms: int, closing_time_ms: int) -> int:
+    """Return the flags of a child of `parent` with this timestamp, in an epoch that ends at the given time (E3, E4)."""
+    if parent.is_closing or parent.is_suffix:
+        return FLAG_SUFFIX
+    return FLAG_CLOSING if time_ms >= closing_time_ms else 0
 
 
 def is_valid_cut(cut: Cut, parent: Cut, max_advance: int) -> bool:

@@ -17,7 +17,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from sequencer.codec import U64, WireStruct, encode
-from sequencer.crypto.hashing import Tag, hash_tagged
+from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
 from sequencer.types.block import BlockHeader
@@ -54,6 +54,15 @@ class Commitment(WireStruct, frozen=True, dict=True):
     """Commits to the outcomes that were decided at this height, sorted by item id."""
     exec_root: Digest
     """Commits to the state, receipt and outbox roots of every rollup and of the system namespace."""
+    next_validators_hash: Digest = ZERO_DIGEST
+    """The digest of the next epoch's committee."""
+    claims_root: Digest = ZERO_DIGEST
+    """Commits to the claims on each asset if the block closes its epoch, and is zero otherwise."""
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the block closes its epoch."""
+        return self.claims_root != ZERO_DIGEST
 
     @cached_property
     def digest(self) -> Digest:
@@ -64,8 +73,11 @@ class Commitment(WireStruct, frozen=True, dict=True):
 def is_checkpoint_block(parent: BlockHeader, header: BlockHeader, has_outcomes: bool, interval_ms: int) -> bool:
     """Return whether validators sign the block's commitment (E2).
 
-    They do if the block orders a batch, decides an outcome, or is the first in its interval of block time.
+    They do if the block orders a batch, decides an outcome, closes its epoch, or is the first in its interval of block
+    time.
     """
+    if header.is_closing:
+        return True
     # mutant: content_not_certified
     if has_outcomes or header.cut != parent.cut:
         return True

@@ -8,24 +8,49 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Annotated, Protocol, TypeAlias
 
-from sequencer.codec import encode
+from msgspec import Meta
+
+from sequencer.codec import U32_MAX, WireStruct, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import LocalError
-from sequencer.types.primitives import Digest, Epoch, ValidatorIndex, View
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
+from sequencer.types.primitives import Address, Digest, Epoch, PublicKey, ValidatorId, ValidatorIndex, View
 
 SCHEDULE_SLOTS_PER_VALIDATOR = 16
 """The leader schedule repeats after this many views per validator."""
 
 
-@dataclass(frozen=True, slots=True)
-class Validator:
-    """A member of the committee."""
+PeerId: TypeAlias = Annotated[str, Meta(max_length=128)]
+OptionalL1Address: TypeAlias = Annotated[bytes, Meta(max_length=20)]
+EncryptionKey: TypeAlias = Annotated[bytes, Meta(max_length=33)]
 
-    name: str
-    public_key: bytes
+
+class Validator(WireStruct, frozen=True):
+    """A member of a committee, with everything that other nodes need to reach it and to verify its signatures (K2)."""
+
+    name: Annotated[str, Meta(max_length=32)]
+    public_key: PublicKey
     """The key that verifies its consensus signatures. It is separate from its libp2p identities."""
-    power: int
+    power: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    id: ValidatorId = 0
+    """A validator gets a new id when it moves to other hosts, so that the old and the new node can both be peers."""
+    account: Address = bytes(32)
+    """The account that owns the stake."""
+    l1_address: OptionalL1Address = b""
+    """The address of the secp256k1 key that signs checkpoints for the L1 contract (B1)."""
+    encryption_key: EncryptionKey = b""
+    """A compressed secp256k1 public key."""
+    votes: PeerId = ""
+    data: PeerId = ""
+    open: PeerId = ""
+    """The libp2p peer ids of its hosts for consensus messages, for bulk data and for untrusted peers."""
+    address: Annotated[str, Meta(max_length=260)] = ""
+    """Where it accepts connections, as host:port. It is empty in the genesis, and a node's settings can override it."""
+
+
+Validators: TypeAlias = Annotated[tuple[Validator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
 
 
 @dataclass(frozen=True)
@@ -76,9 +101,16 @@ class Committee:
     @cached_property
     def digest(self) -> Digest:
         """The hash of the epoch and its validators, which every commitment includes."""
-        return hash_tagged(
-            Tag.VALIDATORS, encode((self.epoch, tuple((v.name, v.public_key, v.power) for v in self.validators)))
-        )
+        return hash_tagged(Tag.VALIDATORS, encode((self.epoch, self.validators)))
+
+    @cached_property
+    def indices(self) -> dict[ValidatorId, ValidatorIndex]:
+        """The index of each member by its id."""
+        return {validator.id: index for index, validator in enumerate(self.validators)}
+
+    def select_members(self, peers: Iterable[ValidatorId]) -> list[ValidatorIndex]:
+        """Return the indices of those `peers` that are members."""
+        return [self.indices[peer] for peer in peers if peer in self.indices]
 
     def get_leader(self, view: View) -> ValidatorIndex:
         """Return the leader of `view` (E7)."""
@@ -114,6 +146,18 @@ class Committee:
             if validator.name == name:
                 return index
         raise LocalError(f"no validator is called {name!r}")
+
+
+class CommitteeSource(Protocol):
+    """Knows the committees of some epochs."""
+
+    def get_committee(self, epoch: Epoch) -> Committee:
+        """Return the committee of `epoch`, or raise `UnknownEpochError`."""
+
+
+def make_committee(chain_id: Digest, epoch: Epoch, validators: tuple[Validator, ...]) -> Committee:
+    """Return the committee of an epoch. No validator can influence its seed (E5)."""
+    return Committee(epoch, validators, hash_tagged(Tag.EPOCH_SEED, chain_id, epoch.to_bytes(8, "big")))
 
 
 def _compute_longest_faulty_run(committee: Committee) -> int:

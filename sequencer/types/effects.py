@@ -19,12 +19,13 @@ from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.epoch_change import EpochChange, Membership
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.execution_api import ClientCall
 from sequencer.types.outcome import Rejection
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest, Height, Position, ValidatorIndex
+from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorId, ValidatorIndex
 from sequencer.types.recovery import VoteRecord
 from sequencer.types.snapshot import SnapshotManifest
 from sequencer.types.vote import Certificate
@@ -34,13 +35,14 @@ from sequencer.types.vote import Certificate
 class Send:
     """Send a message to one peer. It is lost if the peer is disconnected."""
 
-    peer: ValidatorIndex
+    peer: ValidatorId
+    """The components of one epoch use an index here, which the replica replaces with the id."""
     message: PeerMessage
 
 
 @dataclass(frozen=True, slots=True)
 class Broadcast:
-    """Send a message to every other validator."""
+    """Send a message to every connected validator."""
 
     message: PeerMessage
 
@@ -71,6 +73,31 @@ class PersistBlock:
     """Write a finalized block durably, together with any of its batches that are not yet stored."""
 
     block: FinalizedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class PersistEpochChange:
+    """Write the proof of an epoch's end durably. Proofs arrive in order of epoch and are never pruned (E5)."""
+
+    change: EpochChange
+
+
+@dataclass(frozen=True, slots=True)
+class PersistEpoch:
+    """Make all earlier writes durable, and only then start the vote log of this epoch, before any later write (E5).
+
+    The new log omits the records of earlier epochs, except those of a rollback. The validator never signs in these
+    epochs again, so the proof of their end must not be lost. A log of this or a later epoch stays as it is.
+    """
+
+    epoch: Epoch
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateMembership:
+    """Connect to these validators and disconnect from all others. `Replica.membership` has the initial value (E6)."""
+
+    membership: Membership
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +172,14 @@ class LoadBatches:
     tip_digest: Digest
     low: Position
     high: Position
+
+
+@dataclass(frozen=True, slots=True)
+class LoadEpochChanges:
+    """Read the proofs from epoch `first` on that fit one message. The response is `EpochChangesLoaded`."""
+
+    request: int
+    first: Epoch
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,7 +261,7 @@ class Continue:
 class BanPeer:
     """Disconnect a peer that violated the protocol, and reject its connections for 60 seconds."""
 
-    peer: ValidatorIndex
+    peer: ValidatorId
     reason: str
 
 
@@ -243,6 +278,9 @@ Effect: TypeAlias = (
     | PersistVote
     | PersistBatch
     | PersistBlock
+    | PersistEpochChange
+    | PersistEpoch
+    | UpdateMembership
     | StoreExecution
     | StoreCommitmentCertificate
     | StoreEvidence
@@ -251,6 +289,7 @@ Effect: TypeAlias = (
     | CheckItems
     | LoadBlocks
     | LoadBatches
+    | LoadEpochChanges
     | LoadSnapshot
     | LoadSnapshotChunk
     | PublishItems

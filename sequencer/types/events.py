@@ -16,17 +16,20 @@ from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.execution_api import ClientCall, ClientResult
 from sequencer.types.item import CheckedItem, estimate_decoded_bytes
 from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,
+    EpochChanges,
     EvidenceMessage,
     PeerMessage,
     SnapshotChunk,
     SyncResponse,
 )
-from sequencer.types.primitives import Height, ValidatorIndex
+from sequencer.types.primitives import Height, ValidatorId
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecoveredState
 from sequencer.types.snapshot import SnapshotManifest
 
@@ -35,21 +38,21 @@ from sequencer.types.snapshot import SnapshotManifest
 class PeerConnected:
     """Both channels to a peer are open. Messages sent before this event may have been lost (G4)."""
 
-    peer: ValidatorIndex
+    peer: ValidatorId
 
 
 @dataclass(frozen=True, slots=True)
 class PeerDisconnected:
     """A channel to a peer has closed. Any number of the most recent messages may have been lost (G4)."""
 
-    peer: ValidatorIndex
+    peer: ValidatorId
 
 
 @dataclass(frozen=True, slots=True)
 class MessageReceived:
     """An authenticated peer sent a well-formed message, whose signatures are not yet verified (G4)."""
 
-    peer: ValidatorIndex
+    peer: ValidatorId
     message: PeerMessage
 
 
@@ -90,6 +93,23 @@ class BlocksLoaded:
     """The lowest stored height, or 0 if no block is stored."""
     newest: Height = 0
     """The highest stored height, or 0 if no block is stored."""
+    epoch_change: EpochChange | None = None
+    """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
+
+
+@dataclass(frozen=True, slots=True)
+class EpochChangesLoaded:
+    """The response to `LoadEpochChanges`, in order of epoch."""
+
+    request: int
+    changes: tuple[EpochChange, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class KeysAdded:
+    """The operator has provided further keys, which the node uses from the next epoch that names them (K2)."""
+
+    keys: PrivateKeys
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +187,8 @@ Event: TypeAlias = (
     | ItemsChecked
     | BlocksLoaded
     | BatchesLoaded
+    | EpochChangesLoaded
+    | KeysAdded
     | SnapshotLoaded
     | SnapshotChunkLoaded
     | SnapshotInstalled
@@ -182,7 +204,7 @@ def estimate_bulk_bytes(event: Event) -> int:
     match event:
         case MessageReceived(_, Batch() as batch):
             return len(batch.payload)
-        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EvidenceMessage()):
+        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EpochChanges() | EvidenceMessage()):
             return MAX_MESSAGE_BYTES
         case ItemsGossiped(_, checked) if checked:
             return sum(estimate_decoded_bytes(item, result) for item, result in checked.items())

@@ -1,4 +1,4 @@
-"""Evidence that a validator is faulty, which anyone with the genesis can verify (X1-X7).
+"""Evidence that a validator is faulty, which anyone who knows its committee can verify (X1-X7).
 
 An equivocation is a pair of conflicting signatures for the same view, lane position or height (X1-X6). A signature
 covers its kind, that number and a digest (G2), so the signed objects themselves are not needed. The other form of
@@ -22,7 +22,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
 from sequencer.types.batch import BatchHeader, Payload, compute_payload_hash
 from sequencer.types.block import BlockHeader, is_valid_cut
-from sequencer.types.committee import Committee
+from sequencer.types.committee import Committee, CommitteeSource
 from sequencer.types.genesis import Genesis
 from sequencer.types.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
@@ -111,9 +111,12 @@ class _Offence:
         """The digests that the offender signed."""
         return tuple(signed.digest for signed in self.signed_digests)
 
-    def verify(self, genesis: Genesis, verifier: Verifier) -> None:
-        """Raise `VerificationError` unless this evidence proves that a validator of the network is faulty."""
-        committee, signer = genesis.get_committee(self.epoch), self.signed_digests[0].signer
+    def verify(self, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None) -> None:
+        """Raise `VerificationError` unless this evidence proves that a validator of the network is faulty.
+
+        Without `committees`, only evidence from epoch 0 can be verified.
+        """
+        committee, signer = (committees or genesis).get_committee(self.epoch), self.signed_digests[0].signer
         if signer >= committee.size:
             raise _invalid("signer", f"validator {signer} is not in the committee")
         self._verify_content(genesis, committee)

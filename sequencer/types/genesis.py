@@ -21,9 +21,10 @@ from sequencer.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.errors import DecodeError, LocalError, UnknownEpochError
 from sequencer.types.block import BlockHeader, make_genesis_header
 from sequencer.types.bundle import MAX_DECIDE_WITHIN, StateKey, StoredValue
-from sequencer.types.committee import Committee, Validator
+from sequencer.types.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
+from sequencer.types.l1 import L1Config
 from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES, Parameters
-from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, PublicKey, RollupId
+from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, PublicKey, RollupId, ValidatorIndex
 
 NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
 """Matches the names of validators, rollups and executors."""
@@ -44,7 +45,6 @@ MAX_CHAIN_ID = 2**53 - 1
 """JavaScript tools represent chain ids as numbers."""
 
 _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
-_PeerId: TypeAlias = Annotated[str, Meta(max_length=128)]
 _Ordered = TypeVar("_Ordered", int, bytes, str)
 
 
@@ -54,15 +54,24 @@ class GenesisValidator(WireStruct, frozen=True):
     name: _Name
     public_key: PublicKey
     power: Annotated[int, Meta(ge=1, le=U32_MAX)]
-    votes: _PeerId
+    votes: PeerId
     """The host for consensus messages between validators."""
-    data: _PeerId
+    data: PeerId
     """The host for batches and block sync between validators."""
-    open: _PeerId
+    open: PeerId
     """The host that accepts untrusted peers."""
+    account: Address | None = None
+    """The account that owns the stake. None stands for the account of the consensus key."""
+    l1_address: OptionalL1Address = b""
+    encryption_key: EncryptionKey = b""
 
     def validate(self) -> None:
         _check_public_key(self.public_key)
+
+    def to_validator(self, index: ValidatorIndex) -> Validator:
+        """Return the member of the first committee."""
+        keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
+        return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
 
 
 class GenesisExecutor(WireStruct, frozen=True):
@@ -124,6 +133,8 @@ class Rollup(WireStruct, frozen=True):
     """The EIP-155 chain id of a rollup that executes Ethereum transactions, and 0 for any other."""
     plugin: Plugin | None = None
     """None if the VM is built in."""
+    recovery_address: OptionalL1Address = b""
+    """The L1 address that can claim the rollup's ether that no account with an exit address holds."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -185,6 +196,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
     fee_balances: Annotated[tuple[tuple[Address, U64], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
     """The funds from which accounts pay sequencing fees (A17)."""
     parameters: Parameters
+    l1: L1Config | None = None
+    """The contract on which the network settles, if it has one."""
 
     def validate(self) -> None:
         if self.scheme != SCHEME:
@@ -193,6 +206,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         executor_keys = [executor.public_key for rollup in self.rollups for executor in rollup.executors]
         _check_distinct("validators.name", [validator.name for validator in self.validators])
         _check_distinct("validators.public_key", validator_keys)
+        if self.l1 is not None:
+            if any(len(validator.l1_address) != 20 for validator in self.validators):
+                raise DecodeError("validators.l1_address", "must have 20 bytes in a network with an L1")
+            _check_distinct("validators.l1_address", [validator.l1_address for validator in self.validators])
         _check_distinct("rollups.executors.public_key", validator_keys + executor_keys)
         _check_distinct("rollups.name", [rollup.name for rollup in self.rollups])
         _check_distinct("rollups.chain_id", [rollup.chain_id for rollup in self.rollups if rollup.chain_id])
@@ -227,7 +244,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
     @cached_property
     def committee(self) -> Committee:
         """The validators of epoch 0."""
-        return Committee(0, tuple(Validator(v.name, v.public_key, v.power) for v in self.validators), self.chain_id)
+        return make_committee(self.chain_id, 0, tuple(each.to_validator(i) for i, each in enumerate(self.validators)))
 
     @cached_property
     def header(self) -> BlockHeader:
@@ -253,10 +270,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
 
     def get_committee(self, epoch: Epoch) -> Committee:
-        """Return the committee of `epoch`. A verifier passes the epoch of the object that it verifies.
+        """Return the committee of epoch 0. `CommitteeFollower` knows the later ones.
 
         Raises:
-            UnknownEpochError: The epoch is not 0. Committees cannot change yet.
+            UnknownEpochError: The epoch is not 0.
         """
         if epoch != self.committee.epoch:
             message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epoch 0"

@@ -38,6 +38,8 @@ MAX_STATE_BYTES = 512 << 20
 
 _MINUTE_MS = 60_000
 _HOUR_MS = 60 * _MINUTE_MS
+MAX_PERIOD_MS = 2**48
+"""Limit on the length of an epoch and of the unbonding period. An epoch of this length never ends in practice."""
 
 
 class Parameters(WireStruct, frozen=True):
@@ -119,6 +121,12 @@ class Parameters(WireStruct, frozen=True):
     """The gas that they can save up while they are idle (A34)."""
     evm_slow_precompiles: bool = False
     """Enables the precompiles 0x08 to 0x0a and unbounded MODEXP. One call can then stall a node for seconds (A34)."""
+    epoch_ms: Annotated[int, Meta(ge=500, le=MAX_PERIOD_MS)] = _HOUR_MS
+    """T_EPOCH: the first block that is at least this much later than an epoch's start closes the epoch (E3)."""
+    stake_unit: Annotated[int, Meta(ge=1)] = 1_000_000
+    """The least stake, in fee units, that gives one unit of voting power (K1)."""
+    unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
+    """How long stake can still be slashed after its validator's last epoch (K4)."""
 
     @property
     def evm_block_gas_limit(self) -> int:

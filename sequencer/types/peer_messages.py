@@ -21,13 +21,15 @@ from sequencer.errors import DecodeError
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
+from sequencer.types.l1 import L1Vote
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.types.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
 from sequencer.types.vote import Certificate, Vote
 
-PROTOCOL_VERSION = 5
+PROTOCOL_VERSION = 6
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
@@ -37,6 +39,7 @@ MAX_HEADERS_PER_RESPONSE = 64
 MAX_CERTIFICATES_PER_RESPONSE = 64
 """Limit on the certificates above the finalized view that one `GetCertificates` returns (P3)."""
 MAX_BATCHES_PER_RESPONSE = 16
+MAX_EPOCH_CHANGES_PER_RESPONSE = 32
 MAX_SYNC_BLOCKS = 32
 """Limit on the blocks that a `SyncResponse` carries with their batches."""
 MAX_SYNC_HEADERS = 512
@@ -66,6 +69,7 @@ class Have(WireStruct, frozen=True):
     """The sender's finalized position in each lane. Lane owners use it for flow control (L2b, L3)."""
     late: Annotated[tuple[ValidatorIndex, ...], Meta(max_length=MAX_COMMITTEE_SIZE)] = ()
     """The lanes whose batches have delayed the sender's vote since its previous HAVE (L8)."""
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         if any(left >= right for left, right in pairwise(self.late)):
@@ -73,7 +77,7 @@ class Have(WireStruct, frozen=True):
 
 
 class Hello(WireStruct, frozen=True):
-    """The first message in each direction of the votes channel. It replaces messages lost while disconnected (F5)."""
+    """The first message on the votes channel, and again in each epoch. It replaces lost messages (F5, E6)."""
 
     version: U16
     chain_id: Digest
@@ -87,6 +91,8 @@ class Hello(WireStruct, frozen=True):
     votes: Annotated[tuple[Vote, ...], Meta(max_length=MAX_HELLO_VOTES)]
     """The sender's own votes above the finalized view."""
     have: Have
+    newest_epoch: Epoch = 0
+    """The newest epoch whose committee the sender knows. It exceeds `epoch` while the sender catches up."""
 
 
 class GetBlockHeaders(WireStruct, frozen=True):
@@ -111,6 +117,7 @@ class GetCertificates(WireStruct, frozen=True):
 
     low: View
     high: View
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         if not 1 <= self.low <= self.high:
@@ -124,6 +131,7 @@ class GetBatches(WireStruct, frozen=True):
     tip_digest: Digest
     low: Position
     high: Position
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         if not 1 <= self.low <= self.high < self.low + MAX_BATCHES_PER_RESPONSE:
@@ -158,6 +166,20 @@ class SyncResponse(WireStruct, frozen=True):
     """The lowest height that the sender stores, or 0 if unspecified. A node that is further behind needs a snapshot."""
     newest: Height = 0
     """The highest height that the sender stores, or 0 if unspecified."""
+    epoch_change: EpochChange | None = None
+    """If the last block closes its epoch, this can replace its finalization. No response continues past it (E6)."""
+
+
+class GetEpochChanges(WireStruct, frozen=True):
+    """Requests the proofs that the epoch `first` and the following ones have ended (E6)."""
+
+    first: Epoch
+
+
+class EpochChanges(WireStruct, frozen=True):
+    """The response to `GetEpochChanges`, in order of epoch. It is empty if the sender has no such proof."""
+
+    changes: Annotated[tuple[EpochChange, ...], Meta(max_length=MAX_EPOCH_CHANGES_PER_RESPONSE)]
 
 
 class GetSnapshot(WireStruct, frozen=True):
@@ -218,6 +240,9 @@ PeerMessage: TypeAlias = (
     | SnapshotChunk
     | EvidenceMessage
     | SignedDigest
+    | GetEpochChanges
+    | EpochChanges
+    | L1Vote
 )
 
 MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
@@ -242,12 +267,28 @@ MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
     (20, EvidenceMessage, Channel.DATA),
     (21, SignedDigest, Channel.VOTES),
     (22, GetCertificates, Channel.VOTES),
+    (23, GetEpochChanges, Channel.DATA),
+    (24, EpochChanges, Channel.DATA),
+    (25, L1Vote, Channel.VOTES),
 )
 FIXED_SIZE_TYPES = frozenset(
-    [GetBlockHeaders, GetCertificates, GetBatches, SyncRequest, GetSnapshot, GetSnapshotChunk, CommitmentVote]
+    [
+        GetBlockHeaders,
+        GetCertificates,
+        GetBatches,
+        SyncRequest,
+        GetSnapshot,
+        GetSnapshotChunk,
+        CommitmentVote,
+        GetEpochChanges,
+        L1Vote,
+    ]
 )
 """Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
 
+_TYPES_WITH_EPOCH = frozenset(
+    [Vote, Have, Certificate, CommitmentVote, CommitmentCertificate, GetCertificates, GetBatches, SignedDigest, L1Vote]
+)
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
 _CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}
 # 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
@@ -257,6 +298,20 @@ _TYPES_BY_PREFIX = {bytes((0x92, number)): kind for number, kind, _ in MESSAGE_T
 def get_channel(message: PeerMessage) -> Channel:
     """Return the channel on which the message must be sent."""
     return _CHANNELS[type(message)]
+
+
+def get_message_epoch(message: PeerMessage) -> Epoch | None:
+    """Return the epoch to which a message of consensus or of the lanes belongs, or None if it suits any (E6)."""
+    if type(message) in _TYPES_WITH_EPOCH:
+        epoch: Epoch = message.epoch  # type: ignore[union-attr] # The set lookup is faster than isinstance.
+        return epoch
+    if isinstance(message, Batch | Proposal):
+        return message.header.epoch
+    if isinstance(message, Batches):
+        return message.batches[0].header.epoch if message.batches else None
+    if isinstance(message, BlockHeaders):
+        return message.headers[0].epoch if message.headers else None
+    return None
 
 
 def peek_message_type(data: bytes) -> type | None:

@@ -20,6 +20,8 @@ Address: TypeAlias = PublicKey
 
 ValidatorIndex: TypeAlias = U16
 """A validator's index in the committee. It also identifies the validator's lane, its own chain of batches."""
+ValidatorId: TypeAlias = U32
+"""Identifies a validator's hosts in all epochs, whereas its index can change. Genesis validators have their index."""
 Epoch: TypeAlias = U64
 """A period with a fixed committee."""
 View: TypeAlias = U64

@@ -17,6 +17,7 @@ from sequencer.codec import WireStruct
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence
 from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer.types.vote import Certificate
@@ -34,7 +35,7 @@ class RecordKind(enum.IntEnum):
     HAVE = 7
     """Records which of several conflicting batches the validator acknowledged, as it may acknowledge only one (L4)."""
     ROLLBACK = 8
-    """Records that the log lacks some of the validator's signatures, so it must not sign again (D3)."""
+    """Records that the log lacks some signatures of the key in `digest`, which must not sign again (D3)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +72,13 @@ class RecoveredState:
     blocks: Iterable[FinalizedBlock]
     """The consecutive stored blocks above the snapshot. They can be iterated only once."""
     finalization: Certificate | None
-    """The newest finalization in the block store or the vote log."""
+    """The newest finalization in the block store or the vote log, ordered by epoch and then by view."""
     finalized_header: BlockHeader | None
     """The header that `finalization` certifies."""
     votes: tuple[VoteRecord, ...]
-    """The vote log records of this epoch that finalization has not made obsolete."""
+    """The records of `vote_log_epoch` that finalization has not made obsolete, and all those of a rollback."""
     batches: tuple[Batch, ...]
-    """The stored batches that no stored block includes yet."""
+    """The stored batches that no stored block includes, also those of earlier epochs until they are pruned (E5)."""
     commitment: CommitmentCertificate | None
     """The newest commitment certificate."""
     observer_reason: str | None
@@ -92,6 +93,10 @@ class RecoveredState:
     """Returns the indices of the items that this node admitted when it executed a block, as far as they are known."""
     alarm: str | None = None
     """A safety violation that an earlier run detected and the operator has not cleared (C2, E2)."""
+    epoch_changes: tuple[EpochChange, ...] = ()
+    """The newest stored proofs in order of epoch, at most `MAX_RECENT_EPOCHS`."""
+    vote_log_epoch: Epoch = 0
+    """The epoch of the latest `PersistEpoch`. The validator must not sign in an earlier one."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)

@@ -19,6 +19,7 @@ from sequencer.types.events import MessageReceived, PeerConnected
 from sequencer.types.evidence import EvidenceKind, SignedDigest, decode_evidence, encode_evidence
 from sequencer.types.peer_messages import EvidenceMessage, PeerMessage, decode_message, encode_message, get_channel
 from sequencer.types.primitives import Digest, Tip
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.signing import SignatureKind
 from sequencer.types.vote import Vote, VoteKind
 from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
@@ -85,7 +86,7 @@ def deliver(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
 def test_X1_X2_X3_X4_X5_X6_X7_evidence_from_random_byzantine_messages_round_trips() -> None:
     random, proven = Random(1), set[EvidenceKind]()
     for _ in range(TRIALS):
-        replica = Replica(ReplicaConfig(SIGNERS.genesis, 0, make_signer(0), VERIFY))
+        replica = Replica(ReplicaConfig(SIGNERS.genesis, (PrivateKeys(make_signer(0)),), VERIFY))
         replica.start(at(0))
         for peer in (1, 2, BYZANTINE):
             replica.handle(PeerConnected(peer), at(0))

@@ -25,6 +25,7 @@ from sequencer.types.peer_messages import (
     get_channel,
     peek_message_type,
 )
+from sequencer.types.private_keys import PrivateKeys
 from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest
 from tests.unit.types.test_evidence import NOTARIZE, make_equivocation, make_invalid_proposal, sign_digest
 from tests.unit.types.test_peer_messages import MESSAGES
@@ -92,7 +93,7 @@ def put(value: object, path: tuple[int, ...], element: object) -> object:
 @cache
 def make_replica() -> Replica:
     """Return one running validator, which all tests share."""
-    replica = Replica(ReplicaConfig(VALIDATORS.genesis, 0, make_signer(0), VERIFY))
+    replica = Replica(ReplicaConfig(VALIDATORS.genesis, (PrivateKeys(make_signer(0)),), VERIFY))
     replica.start(at(0))
     for peer in range(1, VALIDATORS.committee.size):
         replica.handle(PeerConnected(peer), at(0))

@@ -65,8 +65,8 @@ def certify(harness: CheckerHarness, kind: VoteKind, view: View, digest: Digest 
     message = compute_signing_bytes(harness.genesis.chain_id, 0, SignatureKind(kind), view, digest)
     signatures = []
     for node in harness.nodes[:3]:
-        assert node.config.signer is not None
-        signatures.append(node.config.signer.sign(message))
+        assert node.config.keys[0].signer is not None
+        signatures.append(node.config.keys[0].signer.sign(message))
     return Certificate(kind, 0, view, digest, encode_signers((0, 1, 2)), tuple(signatures))
 
 

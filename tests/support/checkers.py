@@ -18,6 +18,7 @@ from sequencer.types.genesis import Genesis, GenesisValidator
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Digest, Tip
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Vote, VoteKind
 
@@ -49,7 +50,9 @@ class CheckerHarness:
             lambda item: Rejection(Reason.MALFORMED, "item"),
         )
         self.nodes = [
-            SimulatedNode(environment, ReplicaConfig(self.genesis, index, signer, scheme.make_verifier()), index, 0)
+            SimulatedNode(
+                environment, ReplicaConfig(self.genesis, (PrivateKeys(signer),), scheme.make_verifier()), index, 0
+            )
             for index, signer in enumerate(signers)
         ]
 

@@ -17,11 +17,13 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle, check_items
-from sequencer.types.peer_messages import PeerMessage
+from sequencer.types.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE, PeerMessage
 from sequencer.types.primitives import Digest
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 from tests.support.committee import TOKEN_SCHEME, VERIFY, at, make_genesis, make_signer
@@ -50,6 +52,8 @@ class FakeDisk:
     blocks: list[FinalizedBlock] = field(default_factory=list)
     commitment: CommitmentCertificate | None = None
     evidence: list[Evidence] = field(default_factory=list)
+    epoch_changes: list[EpochChange] = field(default_factory=list)
+    epoch: int = 0
 
     def write(self, effect: out.Effect) -> None:
         match effect:
@@ -61,6 +65,10 @@ class FakeDisk:
                 self.batches[batch.digest] = batch
             case out.PersistBlock(block):
                 self.blocks.append(block)
+            case out.PersistEpochChange(change):
+                self.epoch_changes.append(change)
+            case out.PersistEpoch(epoch) if epoch > self.epoch:
+                self.epoch, self.headers, self.certificates = epoch, [], []
             case out.StoreCommitmentCertificate(certificate):
                 self.commitment = certificate
             case out.StoreEvidence(evidence):
@@ -77,6 +85,9 @@ class FakeDisk:
     def load_blocks(self, from_height: int, count: int) -> tuple[FinalizedBlock, ...]:
         """Return the blocks that the real store would load for a sync request (R2)."""
         found = self.blocks[from_height - 1 : from_height - 1 + count]
+        for number, block in enumerate(found, 1):
+            if block.header.is_closing:
+                return tuple(found[:number])
         above = (block.header.height for block in self.blocks[from_height - 1 + count :] if block.finalization)
         proven_height = next(above, None)
         if any(block.finalization for block in found) or proven_height is None:
@@ -87,22 +98,25 @@ class FakeDisk:
     def recover(self, **changes: object) -> RecoveredState:
         """Return the state for a restart, overriding the fields in `changes`."""
         final = next((block for block in reversed(self.blocks) if block.finalization is not None), None)
-        cut = self.blocks[-1].header.cut if self.blocks else ()
-        above = [b for b in self.batches.values() if not cut or b.header.position > cut[b.header.lane].position]
-        mark = 0 if final is None else final.header.view
+        ordered = {batch.digest for block in self.blocks for batch in block.batches}
+        above = [batch for batch in self.batches.values() if batch.digest not in ordered]
+        mark = 0 if final is None or final.header.epoch != self.epoch else final.header.view
+        votes = [each for each in self.votes if each.epoch == self.epoch or each.kind is RecordKind.ROLLBACK]
         recovery = RecoveredState(
             None,
             None,
             tuple(self.blocks),
             None if final is None else final.finalization,
             None if final is None else final.header,
-            tuple(record for record in self.votes if record.kind >= 5 or record.number > mark),
+            tuple(record for record in votes if record.kind >= 5 or record.number > mark),
             tuple(above),
             self.commitment,
             None,
             tuple(header for header in self.headers if header.view > mark),
             tuple(certificate for certificate in self.certificates if certificate.view > mark),
             tuple(self.evidence),
+            epoch_changes=tuple(self.epoch_changes),
+            vote_log_epoch=self.epoch,
         )
         return replace(recovery, **changes)  # type: ignore[arg-type] # any field
 
@@ -141,7 +155,7 @@ class ReplicaCluster:
     def start(self, index: int, recovery: RecoveredState | None = None, **changes: object) -> Replica:
         """Start a validator with config overrides from `changes`, and connect it to the running ones."""
         config = ReplicaConfig(
-            self.genesis, index, make_signer(index), VERIFY, is_rollback_checked=self.is_rollback_checked
+            self.genesis, (PrivateKeys(make_signer(index)),), VERIFY, is_rollback_checked=self.is_rollback_checked
         )
         config = replace(config, **changes)  # type: ignore[arg-type] # any field
         self.disks.setdefault(index, FakeDisk())
@@ -243,7 +257,12 @@ class ReplicaCluster:
                     self._post(index, 1, events.ItemsChecked(request, results))
                 case out.LoadBlocks(request, from_height, count):
                     blocks = self.disks[index].load_blocks(from_height, count)
-                    self._post(index, 1, events.BlocksLoaded(request, blocks, None))
+                    ends = {change.commitment.height: change for change in self.disks[index].epoch_changes}
+                    change = ends.get(blocks[-1].header.height) if blocks else None
+                    self._post(index, 1, events.BlocksLoaded(request, blocks, None, epoch_change=change))
+                case out.LoadEpochChanges(request, first):
+                    changes = tuple(self.disks[index].epoch_changes[first : first + MAX_EPOCH_CHANGES_PER_RESPONSE])
+                    self._post(index, 1, events.EpochChangesLoaded(request, changes))
                 case out.LoadBatches(request=request):
                     self._post(index, 1, events.BatchesLoaded(request, self.disks[index].find_batches(effect)))
                 case out.Continue():
@@ -297,9 +316,9 @@ def assert_prefixes(cluster: ReplicaCluster) -> None:
 def assert_no_equivocation(cluster: ReplicaCluster) -> None:
     """Assert that no vote log has two digests for one slot, or both nullify and finalize for one view (I9)."""
     for disk in cluster.disks.values():
-        signed: dict[tuple[RecordKind, int], bytes] = {}
+        signed: dict[tuple[RecordKind, tuple[int, int]], bytes] = {}
         for record in disk.votes:
-            assert signed.setdefault((record.kind, record.number), record.digest) == record.digest
+            assert signed.setdefault((record.kind, (record.epoch, record.number)), record.digest) == record.digest
         nullified = {number for kind, number in signed if kind is RecordKind.NULLIFY}
         assert not nullified & {number for kind, number in signed if kind is RecordKind.FINALIZE}
 

@@ -23,6 +23,7 @@ from sequencer.types.commitment import CommitmentVote
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import check_items
 from sequencer.types.primitives import Digest, Instant
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
@@ -42,7 +43,7 @@ class _Driver:
     def __init__(self, given: Json) -> None:
         self._genesis = Genesis.from_bytes(from_hex(given["genesis"]))
         signer = Ed25519Signer(from_hex(given["secret_key"]))
-        self._config = ReplicaConfig(self._genesis, given["validator"], signer, verify_ed25519)
+        self._config = ReplicaConfig(self._genesis, (PrivateKeys(signer),), verify_ed25519)
         self._peers = sorted(set(range(self._genesis.committee.size)) - {given["validator"], *given.get("offline", ())})
         self._store = SimulatedStore()
         for each in given.get("vote_log", ()):

@@ -11,14 +11,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.engine.commitments import BlockLeaves
+from sequencer.execution.engine.epoch_end import end_epoch
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.vm.evm.execution import GAS_PER_SLICE, Sliced
 from sequencer.execution.vm.interface import VM, BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
+from sequencer.types.genesis import Genesis
 from sequencer.types.item import GAS_PER_WORK, CheckedItem, get_work
 from sequencer.types.outcome import ItemResult
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
@@ -49,6 +52,7 @@ class BlockRun:
         self.states = dict(states)
         """The state of each namespace as of the last flush."""
         self.leaves = BlockLeaves()
+        self.claims_root = ZERO_DIGEST
         self.results: list[ItemResult] = []
         self._coordinator = coordinator
         self._outboxes = outboxes
@@ -128,7 +132,7 @@ class BlockRun:
                 break
         return work
 
-    def end(self) -> None:
+    def end(self, genesis: Genesis) -> None:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""
         while not self.is_done:
             self.step(WORK_PER_FLUSH)
@@ -137,6 +141,9 @@ class BlockRun:
             self._flush(rollup)
         self._outboxes.close_height(self.header.height, self._system)
         self._flush(SYSTEM_NAMESPACE)
+        if self.header.is_closing:
+            self.claims_root = end_epoch(genesis, self.header, self._system, self.states)
+            self._flush(SYSTEM_NAMESPACE)
 
     def _flush(self, namespace: RollupId) -> int:
         """Merge a namespace's buffered writes into its state tree and return their number."""

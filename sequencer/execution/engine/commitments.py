@@ -23,9 +23,11 @@ from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.merkle import RootBuilder, compute_root
 from sequencer.execution.atomicity.decisions import DecidedItem
 from sequencer.execution.atomicity.pending_record import PendingLeaf, PendingRecord
+from sequencer.execution.staking.committees import CommitteeCache
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import ExecutedBlock, NamespaceList
@@ -191,6 +193,8 @@ def make_commitment(
     pending: Iterable[PendingRecord],
     outcome_root: Digest,
     entries: Sequence[ExecutionEntry],
+    committees: CommitteeSource,
+    claims_root: Digest = ZERO_DIGEST,
 ) -> Commitment:
     """Return a block's commitment. `parent` is the digest of the previous commitment."""
     # mutant: commitment_without_time
@@ -201,11 +205,13 @@ def make_commitment(
         block_digest=header.digest,
         time_ms=header.time_ms,
         parent=parent,
-        validators_hash=genesis.get_committee(header.epoch).digest,
+        validators_hash=committees.get_committee(header.epoch).digest,
         batch_root=batch_root,
         pending_root=compute_pending_root(pending),
         outcome_root=outcome_root,
         exec_root=compute_exec_root(entries),
+        next_validators_hash=committees.get_committee(header.epoch + 1).digest,
+        claims_root=claims_root,
     )
 
 
@@ -218,4 +224,5 @@ def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tupl
 
 def make_genesis_commitment(genesis: Genesis, entries: Sequence[ExecutionEntry]) -> Commitment:
     """Return the commitment of height 0, whose parent is the zero digest."""
-    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), EMPTY_ROOT, entries)
+    committees = CommitteeCache(genesis, lambda _: None)
+    return make_commitment(genesis, genesis.header, ZERO_DIGEST, EMPTY_ROOT, (), EMPTY_ROOT, entries, committees)

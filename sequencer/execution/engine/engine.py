@@ -34,11 +34,13 @@ from sequencer.execution.engine.commitments import (
     make_genesis_commitment,
     make_genesis_execution_entries,
 )
+from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.messaging.reserves import make_genesis_reserves
+from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import seal_genesis
@@ -54,9 +56,10 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import CheckedItem
+from sequencer.types.l1 import BridgeState
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection
-from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
 
 MAX_DRY_RUN_BACKLOG = 2_048
 """The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""
@@ -173,6 +176,8 @@ class ExecutionEngine(ExecutedState):
     ) -> None:
         super().__init__(config, version, decided, external_rollups)
         self._genesis = genesis
+        self.committees = CommitteeCache(genesis, self.get_system_value)
+        """The committees of the latest block's epoch and of those next to it."""
         self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
         self._client_disputes: list[Dispute] = []
         self._run: BlockRun | None = None
@@ -212,6 +217,14 @@ class ExecutionEngine(ExecutedState):
             for rollup, state in sorted(self._latest.states.items())
             if rollup != SYSTEM_NAMESPACE
         }
+
+    def get_epoch_start(self, epoch: Epoch) -> EpochStart:
+        """Return where the epoch of the latest block started, or the next epoch if that block is a closing one."""
+        return read_epoch_start(self.get_system_value, self._genesis, epoch)
+
+    def get_bridge_state(self) -> BridgeState:
+        """Return what the L1 checkpoint reports. The latest block must be a closing one (B1)."""
+        return read_bridge_state(self.get_system_value)
 
     def take_snapshot(self) -> bytes:
         """Return the canonical encoding of the state after the latest executed block."""
@@ -257,7 +270,7 @@ class ExecutionEngine(ExecutedState):
         """
         if self._run is not None:
             raise LocalError(f"height {self._run.header.height} is not finished")
-        if header.height != self.height + 1 or header.parent_digest != self.header.digest:
+        if header.height != self.height + 1 or header.parent_digest != self.header.get_base(len(header.cut)).digest:
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
         self._run = BlockRun(self._coordinator, self.outboxes, self._latest.states, self.create_vms(), header, items)
         self._backlog_work = self._coordinator.get_unresolved_work()
@@ -273,7 +286,7 @@ class ExecutionEngine(ExecutedState):
         run = self._get_run()
         if not run.has_all_items:
             raise LocalError(f"height {run.header.height} has items that were not applied")
-        run.end()
+        run.end(self._genesis)
         outcomes = run.leaves.get_outcomes()
         sealed = {rollup: vm.sealed for rollup, vm in self._coordinator.evm.vms.items() if vm.sealed is not None}
         version = self._make_version(run, sealed)
@@ -282,7 +295,10 @@ class ExecutionEngine(ExecutedState):
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(
-            self.header, run.header, bool(outcomes), self._genesis.parameters.commitment_interval_ms
+            self.header.get_base(len(run.header.cut)),
+            run.header,
+            bool(outcomes),
+            self._genesis.parameters.commitment_interval_ms,
         )
         decided = self._coordinator.decided
         self._advance(version, DecidedHeight(version.commitment, outcomes), decided)
@@ -321,6 +337,8 @@ class ExecutionEngine(ExecutedState):
             pending,
             run.leaves.compute_outcome_root(),
             entries,
+            self.committees,
+            run.claims_root,
         )
         local_entries = {rollup: entry for rollup, entry in computed.items() if rollup in self._external_rollups}
         return StateVersion(run.header, commitment, entries, states, pending, local_entries)

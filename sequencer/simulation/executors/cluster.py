@@ -54,7 +54,7 @@ class ExecutorCluster:
 
     def _add_nodes(self, environment: Environment, scheme: SimulatedScheme, history: RunHistory) -> None:
         genesis, rng = history.genesis, random.Random(f"{environment.seed}/executors")
-        follower = ReplicaConfig(genesis, None, None, scheme.make_verifier(), cached_check=environment.check_item)
+        follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item)
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
             for position, member in enumerate(rollup.executors):

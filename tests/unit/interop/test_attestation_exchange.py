@@ -7,6 +7,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
 from sequencer.interop.attester import ExecutorIdentity
+from sequencer.interop.ranked_inclusion import RankedInclusion
 from sequencer.types.effects import PublishExecutorVotes
 from tests.support.committee import VERIFY, at
 from tests.support.executors import GAMMA, GENESIS, LogHarness, make_executor_signer, put
@@ -19,7 +20,7 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     """If it stopped earlier, ordinary load could get a healthy rollup suspended."""
     engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
-    exchange = AttestationExchange(GENESIS, VERIFY, None, identity, engine, None)
+    exchange = AttestationExchange(GENESIS, VERIFY, False, identity, engine, RankedInclusion(None, 1, None))
     chain = LogHarness(engine)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), ())
     effects = exchange.poll(lag, at(10**6))

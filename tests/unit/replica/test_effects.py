@@ -29,6 +29,7 @@ from sequencer.types.peer_messages import (
     get_channel,
 )
 from sequencer.types.primitives import Digest
+from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Vote, VoteKind
 from tests.support.committee import (
@@ -176,7 +177,7 @@ def test_I15_identical_runs_produce_identical_effects() -> None:
 
 
 def test_I15_replaying_recorded_events_reproduces_the_effects(cluster: ReplicaCluster) -> None:
-    replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY, is_rollback_checked=False))
+    replica = Replica(ReplicaConfig(GENESIS, (PrivateKeys(make_signer(0)),), VERIFY, is_rollback_checked=False))
     for step in (step for step in cluster.steps if step.replica == 0):
         now = at(step.now_ms)
         effects = replica.start(now) if step.event is None else replica.handle(step.event, now)
@@ -262,13 +263,13 @@ def test_C2_vote_in_a_distant_view_only_triggers_a_certificate_request() -> None
 
 
 def test_handle_before_start_raises() -> None:
-    replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
+    replica = Replica(ReplicaConfig(GENESIS, (PrivateKeys(make_signer(0)),), VERIFY))
     with pytest.raises(LocalError):
         replica.handle(events.TimerFired(), at(0))
 
 
 def test_second_start_raises() -> None:
-    replica = Replica(ReplicaConfig(GENESIS, 0, make_signer(0), VERIFY))
+    replica = Replica(ReplicaConfig(GENESIS, (PrivateKeys(make_signer(0)),), VERIFY))
     replica.start(at(0))
     with pytest.raises(LocalError):
         replica.start(at(0))

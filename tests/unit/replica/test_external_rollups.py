@@ -49,7 +49,7 @@ class ExecutorCluster(ReplicaCluster):
         identity = ExecutorIdentity(GAMMA, index, make_executor_signer(GAMMA, index))
         number = EXECUTOR + index
         self.disks.setdefault(number, FakeDisk())
-        config = ReplicaConfig(self.genesis, None, None, VERIFY, executor=identity)
+        config = ReplicaConfig(self.genesis, (), VERIFY, executor=identity)
         replica = self.replicas[number] = Replica(config, recovery)
         self._perform(number, None, replica.start(at(self.now_ms)))
         for validator in range(4):
@@ -148,7 +148,7 @@ def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_severa
 def compute_roots(cluster: ExecutorCluster, last: Height) -> dict[Height, ExecutionEntry]:
     """Return gamma's roots at each height by executing the blocks one at a time."""
     config, engine = (
-        ReplicaConfig(cluster.genesis, None, None, VERIFY),
+        ReplicaConfig(cluster.genesis, (), VERIFY),
         ExecutionEngine(cluster.genesis, frozenset({GAMMA})),
     )
     entries = {}

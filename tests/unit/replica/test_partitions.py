@@ -101,7 +101,7 @@ def test_I12_chain_progresses_while_links_flap() -> None:
 
 def test_full_node_only_gossips_submissions_and_its_timer_advances() -> None:
     genesis = make_genesis()
-    replica = Replica(ReplicaConfig(genesis, None, None, VERIFY))
+    replica = Replica(ReplicaConfig(genesis, (), VERIFY))
     effects = list(replica.start(at(0)))
     bundle = make_bundle(genesis, 0)
     effects += replica.handle(events.ItemsSubmitted(1, (bundle.item_bytes,)), at(1))

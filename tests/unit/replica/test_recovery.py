@@ -31,7 +31,7 @@ def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
         return verify_ed25519(public_key, message, signature)
 
     stored = replace(EMPTY_RECOVERY, blocks=[block], get_admitted_items=lambda header: {0})
-    (executed,) = recover(ReplicaConfig(GENESIS, None, None, verify), stored, lambda *_: None).replayed
+    (executed,) = recover(ReplicaConfig(GENESIS, (), verify), stored, lambda *_: None).replayed
     assert [result.reason for result in executed.results] == ["", "BAD_SIGNATURE"]
     assert verified == [bytes(64)]
 

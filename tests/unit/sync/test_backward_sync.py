@@ -144,7 +144,7 @@ def test_R2_full_node_switches_peers_when_a_response_makes_no_progress() -> None
 def test_R2_snapshot_installation_discards_the_proven_digests() -> None:
     sync = make_sync()
     run_sync(sync, 2)
-    sync.on_snapshot_installed()
+    sync.rebind(GROUP.committee)
     send = sync.poll(MAX_SYNC_BLOCKS, 0, at(10_000))
     assert send is not None
     assert send.message == SyncRequest(MAX_SYNC_BLOCKS + 1, MAX_SYNC_BLOCKS)

@@ -364,5 +364,5 @@ def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
 def test_R2_response_to_a_request_from_before_snapshot_installation_is_ignored() -> None:
     sync = make_sync(100)
     assert poll(sync) == 1
-    sync.on_snapshot_installed()
+    sync.rebind(GROUP.committee)
     assert sync.verify_response(1, SyncResponse(tuple(BLOCKS[1:]), None), GROUP.root) == ()

@@ -1,0 +1,77 @@
+"""The committees and start times of the epochs around the current one, as recorded in the system state (E1, E3).
+
+    committee/<epoch>/<index>   a validator; the genesis defines the committees of epochs 0 and 1 instead
+    epoch_start/<epoch>         the height and time of the previous epoch's closing block
+
+The closing block of epoch e records committee e + 2, so new validators have a whole epoch to connect and catch up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from itertools import count
+from typing import NamedTuple, TypeAlias
+
+from sequencer.codec import U64, decode, encode
+from sequencer.errors import UnknownEpochError
+from sequencer.state.journal import Journal
+from sequencer.types.block import BlockHeader
+from sequencer.types.committee import Committee, Validator, make_committee
+from sequencer.types.genesis import Genesis
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
+from sequencer.types.primitives import Epoch, Height, StateValue
+
+ReadState: TypeAlias = Callable[[str], StateValue | None]
+
+
+class EpochStart(NamedTuple):
+    """The height and time of the block that the first block of an epoch follows."""
+
+    height: Height
+    time_ms: U64
+
+
+def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee:
+    """Return the committee of the previous, current or next epoch, or raise `UnknownEpochError`."""
+    if epoch < 2:
+        return make_committee(genesis.chain_id, epoch, genesis.committee.validators) if epoch else genesis.committee
+    validators = []
+    for index in count():
+        if not isinstance(value := read(f"committee/{epoch}/{index}"), bytes):
+            break
+        validators.append(decode(value, Validator, "validator"))
+    if not validators:
+        raise UnknownEpochError(f"epoch: the state does not hold the committee of epoch {epoch}", check="epoch")
+    return make_committee(genesis.chain_id, epoch, tuple(validators))
+
+
+class CommitteeCache:
+    """Decodes each committee once. A recorded committee never changes."""
+
+    def __init__(self, genesis: Genesis, read: ReadState) -> None:
+        self._read = lru_cache(maxsize=4)(partial(read_committee, read, genesis))
+
+    def get_committee(self, epoch: Epoch) -> Committee:
+        """Return the committee of the previous, current or next epoch, or raise `UnknownEpochError`."""
+        return self._read(epoch)
+
+
+def read_epoch_start(read: ReadState, genesis: Genesis, epoch: Epoch) -> EpochStart:
+    """Return where the current epoch started, or the next one once the closing block has been executed."""
+    if epoch == 0:
+        return EpochStart(0, genesis.time_ms)
+    value = read(f"epoch_start/{epoch}")
+    assert isinstance(value, bytes)
+    return decode(value, EpochStart, "epoch_start")
+
+
+def record_epoch_end(system: Journal, closing: BlockHeader, elected: Sequence[Validator]) -> None:
+    """Record the start of the next epoch and the committee of the one after it, and delete outdated records."""
+    system.set(f"epoch_start/{closing.epoch + 1}", encode(EpochStart(closing.height, closing.time_ms)))
+    for index, validator in enumerate(elected):
+        system.set(f"committee/{closing.epoch + 2}/{index}", encode(validator))
+    if closing.epoch >= 2:
+        system.set(f"epoch_start/{closing.epoch - 1}", None)
+        for index in range(MAX_COMMITTEE_SIZE):
+            system.set(f"committee/{closing.epoch - 2}/{index}", None)

@@ -1,0 +1,64 @@
+"""Follow committee changes from a trusted committee, without executing blocks (E8)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from sequencer.crypto.signatures import Verifier
+from sequencer.errors import PeerError, UnknownEpochError
+from sequencer.types.committee import Committee
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import Epoch
+
+MAX_RECENT_EPOCHS = 512
+"""The number of epoch changes in memory. With the default parameters they cover the unbonding period."""
+
+
+class CommitteeFollower:
+    """Verifies epoch changes in order and remembers the recent committees."""
+
+    def __init__(self, genesis: Genesis, verifier: Verifier, trusted: Iterable[EpochChange] = ()) -> None:
+        """Start after the consecutive `trusted` changes, which are not verified, or else from the genesis."""
+        self._genesis = genesis
+        self._verifier = verifier
+        self._changes: dict[Epoch, EpochChange] = {}
+        self._committees: dict[Epoch, Committee] = {}
+        self.committee = genesis.committee
+        """The newest known committee."""
+        for change in trusted:
+            self._add(change)
+
+    @property
+    def epoch(self) -> Epoch:
+        """The newest epoch whose committee is known."""
+        return self.committee.epoch
+
+    def apply(self, change: EpochChange) -> None:
+        """Advance by one epoch.
+
+        Raises:
+            PeerError: The change does not end the newest known epoch, or that epoch's committee has not certified it.
+        """
+        if change.epoch != self.epoch:
+            raise PeerError(f"expected the end of epoch {self.epoch}, got {change.epoch}", check="epoch_change.epoch")
+        change.verify(self._genesis.chain_id, self._genesis.l1, self.committee, self._verifier)
+        self._add(change)
+
+    def get_committee(self, epoch: Epoch) -> Committee:
+        """Return the committee of a recent epoch or of the genesis, or raise `UnknownEpochError`."""
+        committee = self._committees.get(epoch) if epoch else self._genesis.committee
+        if committee is None:
+            message = f"epoch: no committee is known for epoch {epoch}; the newest known epoch is {self.epoch}"
+            raise UnknownEpochError(message, check="epoch")
+        return committee
+
+    def get_change(self, epoch: Epoch) -> EpochChange | None:
+        """Return the change that ended a recent epoch, if it is known."""
+        return self._changes.get(epoch)
+
+    def _add(self, change: EpochChange) -> None:
+        self._changes[change.epoch] = change
+        self.committee = self._committees[change.epoch + 1] = change.get_next_committee()
+        self._changes.pop(change.epoch - MAX_RECENT_EPOCHS, None)
+        self._committees.pop(change.epoch + 1 - MAX_RECENT_EPOCHS, None)
