@@ -473,7 +473,7 @@ class Replica:
             raise PeerError(f"hello: validator {peer} (version {hello.version}) has a different version or chain id")
         earlier = self._components.peers.get(peer)
         if earlier is not None and hello.epoch < earlier.epoch:
-            raise PeerError(f"hello: validator {peer} has returned from epoch {earlier.epoch} to {hello.epoch}")
+            return  # Otherwise a peer could alternate between epochs to be greeted again and again.
         self._block_sync.on_peer_height(peer, hello.finalized_height)
         self._components.epoch_sync.on_claim(peer, hello.newest_epoch)
         if (index := self._find_sender(peer, hello.epoch)) is not None:

@@ -187,8 +187,8 @@ class BlockSync:
             self._pending = None
         self._source_height = response.newest
         blocks = tuple(block for block in response.blocks if block.header.height > head.height)
-        if blocks and blocks[0].header.epoch > head.epoch:
-            return ()  # The request preceded a restart or the end of this epoch.
+        if head.is_closing:
+            return ()  # Only the next epoch's committee can verify later blocks.
         if not blocks and is_late and response.blocks:
             return ()  # Another peer has already supplied these blocks.
         if not blocks:
@@ -198,7 +198,7 @@ class BlockSync:
             if self.rotation is not None:
                 self.rotation.on_failure(peer)
             return ()
-        is_backward = self.backward_sync.applies_to(response.blocks)
+        is_backward = self.backward_sync.applies_to(response.blocks) and blocks[0].header.epoch <= head.epoch
         if blocks[0].header.height > head.height + 1 and not is_backward:
             self._skip_peer(peer)
             return ()

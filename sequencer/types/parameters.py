@@ -11,7 +11,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from sequencer.codec import U64, WireStruct, convert
+from sequencer.codec import U32_MAX, U64, WireStruct, convert
 from sequencer.errors import DecodeError
 
 MAX_ITEM_BYTES = 65_536
@@ -123,7 +123,7 @@ class Parameters(WireStruct, frozen=True):
     """Enables the precompiles 0x08 to 0x0a and unbounded MODEXP. One call can then stall a node for seconds (A34)."""
     epoch_ms: Annotated[int, Meta(ge=500, le=MAX_PERIOD_MS)] = _HOUR_MS
     """T_EPOCH: the first block that is at least this much later than an epoch's start closes the epoch (E3)."""
-    stake_unit: Annotated[int, Meta(ge=1)] = 1_000_000
+    stake_unit: Annotated[int, Meta(ge=1, le=U32_MAX)] = 1_000_000
     """The least stake, in fee units, that gives one unit of voting power (K1)."""
     unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
     """How long stake can still be slashed after its validator's last epoch (K4)."""

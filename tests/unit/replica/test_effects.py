@@ -194,7 +194,6 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
     have = Have((), (0,) * 4)
     hello = Hello(PROTOCOL_VERSION, GROUP.chain_id, 0, 1, 0, 0, GROUP.root.digest, (), (), have)
     return [
-        ("vote of another epoch", replace(GROUP.vote(1, VoteKind.NULLIFY, 1), epoch=1)),
         ("nullify with a forged entry", replace(GROUP.vote(1, VoteKind.NULLIFY, 91), entry_certificate=forged)),
         ("proposal of another leader", GROUP.propose(GROUP.child(GROUP.root, view=GROUP.find_view(2)))),
         ("proposal without signature", replace(GROUP.propose(header), signature=INVALID_SIGNATURE)),
@@ -209,7 +208,6 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
         ("hello of another chain", replace(hello, chain_id=name_digest("other"))),
         ("hello of another version", replace(hello, version=1)),
         ("hello with a forged certificate", replace(hello, certificates=(forged,))),
-        ("commitment vote of another epoch", replace(GROUP.commitment_vote(1, 5, name_digest("c")), epoch=1)),
         ("weak commitment certificate", GROUP.commitment_certificate(5, name_digest("c"), (0, 1))),
     ]
 

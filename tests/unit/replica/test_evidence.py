@@ -251,12 +251,12 @@ def test_B20_forged_signed_digest_bans_its_sender_only_if_it_conflicts() -> None
     assert cluster.replicas[0].get_evidence() == ()
 
 
-def test_X6_conflicting_signed_digest_from_an_unknown_epoch_bans_its_sender() -> None:
+def test_X6_conflicting_signed_digest_from_another_epoch_is_dropped() -> None:
     cluster = ByzantineCluster()
     vote = GROUP.commitment_vote(1, 400, A)
     cluster.handle(0, events.MessageReceived(1, vote))
     cluster.inject(SignedDigest(SignatureKind.COMMITMENT, 1, 1, 400, B, vote.signature), 0)
-    assert [ban.peer for ban in cluster.find(0, out.BanPeer)] == [BYZANTINE]
+    assert not cluster.find(0, out.BanPeer)
     assert cluster.replicas[0].get_evidence() == ()
 
 

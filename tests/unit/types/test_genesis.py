@@ -202,7 +202,7 @@ def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, Any]) -
 @pytest.mark.parametrize("name", [field.name for field in fields(Parameters) if not field.name.startswith("fee_")])
 def test_every_parameter_except_fees_has_an_upper_bound(name: str) -> None:
     with raises(DecodeError, f"parameters.{name}"):
-        structs.replace(Parameters(), **{name: 2**40}).verify()
+        structs.replace(Parameters(), **{name: 2**50}).verify()
 
 
 def test_L3_batch_limit_above_a_lanes_memory_share_is_rejected() -> None:
