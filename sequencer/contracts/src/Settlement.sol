@@ -1,0 +1,353 @@
+// SPDX-License-Identifier: Apache-2.0
+pragma solidity ^0.8.27;
+
+/// @title The settlement contract of a sequencer network
+/// @notice Holds the network's ether, queues deposits and forced items, and accepts one checkpoint per epoch. If the
+/// checkpoints stop covering the queue, anyone can freeze it and every holder can exit. It has no administrator.
+/// @dev specs/l1-contract.md defines the rules. The contract checks signatures and totals but not execution, so a
+/// quorum of validators can steal the deposits. Every function that sends ether does so after its last write.
+contract Settlement {
+    /// @notice The state of the network at the end of an epoch. Validators sign it with the chain id and this address.
+    struct Checkpoint {
+        uint64 epoch;
+        uint64 height;
+        bytes32 commitment;
+        bytes32 etherRoot;
+        uint64 etherTotal;
+        uint64 inboxCount;
+        bytes32 inboxHash;
+        bytes32 nextCommitteeHash;
+    }
+
+    /// @notice A leaf of the ether sum tree. The amount is in gwei.
+    struct Claim {
+        uint8 kind;
+        bytes32 id;
+        address payee;
+        uint128 amount;
+    }
+
+    /// @notice One step of the path from a leaf to the root.
+    struct Sibling {
+        bytes32 digest;
+        uint128 sum;
+        bool isLeft;
+    }
+
+    /// @dev The hash chain and the deposited gwei up to and including one entry, and the time of that entry.
+    struct Prefix {
+        bytes32 hash;
+        uint64 deposited;
+        uint64 time;
+        bool isRefunded;
+    }
+
+    uint8 private constant DEPOSIT_ENTRY = 1;
+    uint8 private constant FORCED_ENTRY = 2;
+    uint8 private constant CHECKPOINT_ENTRY = 3;
+    uint8 private constant FREEZE_ENTRY = 4;
+    uint8 private constant WITHDRAWAL_CLAIM = 1;
+    uint256 private constant SIGNATURE_BYTES = 65;
+
+    /// @notice The size limit of a forced item.
+    uint256 public constant MAX_ITEM_BYTES = 4096;
+    /// @notice A deposit is one unit of load. A forced item is one unit, plus one for each full UNIT_BYTES.
+    uint256 public constant UNIT_BYTES = 512;
+    /// @notice The load that the network is assumed to consume per second. Fees rise while more arrives.
+    uint256 public constant UNITS_PER_SECOND = 4;
+    /// @notice The price of a unit doubles with every DOUBLING_UNITS of backlog.
+    uint256 public constant DOUBLING_UNITS = 256;
+    /// @notice The price of a unit without a backlog, in wei. Deposits pay only the part of the price above it.
+    uint256 public constant BASE_PRICE = 10_000 gwei;
+
+    /// @notice The number of accepted checkpoints, which is also the epoch of the next one.
+    uint64 public anchoredEpochs;
+    /// @notice The height of the latest checkpoint.
+    uint64 public anchoredHeight;
+    /// @notice The number of inbox entries that the latest checkpoint covers.
+    uint64 public consumedCount;
+    /// @notice Whether the contract has been frozen, which is permanent.
+    bool public isFrozen;
+
+    /// @notice The hash of the committee that must sign the next checkpoint.
+    bytes32 public committeeHash;
+    /// @notice The root of the ether sum tree of the latest checkpoint.
+    bytes32 public etherRoot;
+
+    // These two are not immutables, so that every deployment has exactly the code of the published artifact.
+    /// @notice The seconds for which an entry must remain uncovered before anyone can freeze the contract.
+    uint64 public freezeDelay;
+    /// @notice The number of the block that created the contract. No earlier block has its events.
+    uint64 public deploymentBlock;
+    /// @notice The gwei paid for claims so far.
+    uint64 public totalPaid;
+    uint24 private backlog;
+    uint40 private backlogTime;
+
+    /// @notice The gwei paid so far for a claim id and a payee.
+    mapping(bytes32 id => mapping(address payee => uint128)) public paid;
+    /// @dev Element n describes the first n entries, so element 0 is the empty inbox.
+    Prefix[] private prefixes;
+
+    /// @notice An entry was appended to the inbox. `inboxHash` is the hash chain including it.
+    event InboxEntry(uint64 indexed index, bytes entry, bytes32 inboxHash);
+    /// @notice A checkpoint was accepted. `commitment` can serve as a light client's trusted starting point.
+    event CheckpointAccepted(uint64 indexed epoch, uint64 height, bytes32 commitment);
+    /// @notice A withdrawal or an exit paid `amount` gwei.
+    event ClaimPaid(bytes32 indexed id, address indexed payee, uint128 amount);
+    /// @notice The deposit at an inbox index was returned to its sender.
+    event DepositRefunded(uint64 indexed index, address indexed sender, uint64 amount);
+
+    error InvalidConfiguration();
+    error Frozen();
+    error NotFrozen();
+    error FreezeTooEarly(uint256 freezableAt);
+    error InvalidAmount();
+    error InvalidItemSize();
+    error InsufficientValue(uint256 required);
+    error WrongEpoch(uint64 expected);
+    error StaleCheckpoint();
+    error WrongInbox();
+    error WrongTotal();
+    error WrongCommittee();
+    error InvalidSignature();
+    error NoQuorum();
+    error NotAWithdrawal();
+    error InvalidProof();
+    error AlreadyPaid();
+    error Insolvent();
+    error NotRefundable();
+    error TransferFailed();
+
+    modifier whileLive() {
+        require(!isFrozen, Frozen());
+        _;
+    }
+
+    modifier whenFrozen() {
+        require(isFrozen, NotFrozen());
+        _;
+    }
+
+    /// @param genesisCommitteeHash The hash of the committee of epoch 0.
+    /// @param freezeDelay_ In seconds. It must be well above two epochs plus the time that L1 blocks take to finalize.
+    constructor(bytes32 genesisCommitteeHash, uint64 freezeDelay_) {
+        require(genesisCommitteeHash != 0 && freezeDelay_ != 0, InvalidConfiguration());
+        committeeHash = genesisCommitteeHash;
+        freezeDelay = freezeDelay_;
+        deploymentBlock = uint64(block.number);
+        prefixes.push();
+    }
+
+    /// @notice Send ether to an account on a rollup (B5). If the destination is invalid, the caller can withdraw it.
+    /// @dev The value must cover the amount and `depositFee()`. The rest is returned.
+    /// @param recipient The account's address. An Ethereum address is padded with zeros on the left.
+    /// @param amount In gwei. The sum of all deposits ever made must fit in 64 bits.
+    function deposit(uint32 rollup, bytes32 recipient, uint64 amount) external payable whileLive {
+        require(amount != 0 && amount <= type(uint64).max - prefixes[inboxCount()].deposited, InvalidAmount());
+        uint256 cost = uint256(amount) * 1 gwei + depositFee();
+        _addLoad(1);
+        _append(abi.encodePacked(DEPOSIT_ENTRY, msg.sender, rollup, recipient, amount), amount);
+        _collect(cost);
+    }
+
+    /// @notice Queue a signed item, which the network must execute or else let the contract freeze (B8).
+    /// @dev The value must cover `forceFee(item.length)`. The rest is returned. Nobody can withdraw fees.
+    function force(bytes calldata item) external payable whileLive {
+        require(item.length != 0 && item.length <= MAX_ITEM_BYTES, InvalidItemSize());
+        uint256 cost = forceFee(item.length);
+        _addLoad(_countUnits(item.length));
+        _append(abi.encodePacked(FORCED_ENTRY, msg.sender, item), 0);
+        _collect(cost);
+    }
+
+    /// @notice Accept the checkpoint of the next epoch from anyone (B1, B2).
+    /// @param committee The epoch's validators in index order, each as a 20-byte address and a 12-byte power.
+    /// @param signers A bitmap in which bit i stands for validator i.
+    /// @param signatures The signers' 65-byte signatures (r, s, v) in index order.
+    function postCheckpoint(
+        Checkpoint calldata checkpoint,
+        bytes32[] calldata committee,
+        uint256 signers,
+        bytes calldata signatures
+    ) external whileLive {
+        require(checkpoint.epoch == anchoredEpochs, WrongEpoch(anchoredEpochs));
+        require(checkpoint.height > anchoredHeight && checkpoint.inboxCount >= consumedCount, StaleCheckpoint());
+        require(checkpoint.inboxCount <= inboxCount(), WrongInbox());
+        require(checkpoint.inboxHash == prefixes[checkpoint.inboxCount].hash, WrongInbox());
+        require(checkpoint.etherTotal == prefixes[checkpoint.inboxCount].deposited, WrongTotal());
+        require(keccak256(abi.encodePacked(committee)) == committeeHash, WrongCommittee());
+        _verifyQuorum(keccak256(abi.encode(block.chainid, address(this), checkpoint)), committee, signers, signatures);
+
+        anchoredEpochs = checkpoint.epoch + 1;
+        anchoredHeight = checkpoint.height;
+        consumedCount = checkpoint.inboxCount;
+        committeeHash = checkpoint.nextCommitteeHash;
+        etherRoot = checkpoint.etherRoot;
+        emit CheckpointAccepted(checkpoint.epoch, checkpoint.height, checkpoint.commitment);
+        // No checkpoint covers its own entry, so a network that stops can always be frozen.
+        _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0);
+    }
+
+    /// @notice Pay a withdrawal leaf of the latest checkpoint to its payee, less what it was paid before (B6).
+    function withdraw(Claim calldata claim, Sibling[] calldata path) external {
+        require(claim.kind == WITHDRAWAL_CLAIM, NotAWithdrawal());
+        _payClaim(claim, path);
+    }
+
+    /// @notice Stop deposits, forced items and checkpoints for good, once `freezableAt()` has been reached (B9).
+    function freeze() external whileLive {
+        require(block.timestamp >= freezableAt(), FreezeTooEarly(freezableAt()));
+        isFrozen = true;
+        _append(abi.encodePacked(FREEZE_ENTRY), 0);
+    }
+
+    /// @notice After the freeze, pay a leaf of any kind of the last checkpoint to its payee (B10).
+    function exit(Claim calldata claim, Sibling[] calldata path) external whenFrozen {
+        _payClaim(claim, path);
+    }
+
+    /// @notice After the freeze, return a deposit that the last checkpoint does not cover to its sender (B10).
+    /// @param entry The bytes of the `InboxEntry` event with this index.
+    function refund(uint64 index, bytes calldata entry) external whenFrozen {
+        require(index >= consumedCount && index < inboxCount(), NotRefundable());
+        Prefix storage previous = prefixes[index];
+        Prefix storage prefix = prefixes[index + 1];
+        require(prefix.hash == _link(previous.hash, entry) && uint8(entry[0]) == DEPOSIT_ENTRY, NotRefundable());
+        require(!prefix.isRefunded, AlreadyPaid());
+        prefix.isRefunded = true;
+        address sender = address(bytes20(entry[1:21]));
+        uint64 amount = prefix.deposited - previous.deposited;
+        emit DepositRefunded(index, sender, amount);
+        _send(sender, uint256(amount) * 1 gwei);
+    }
+
+    /// @notice The number of entries in the inbox.
+    function inboxCount() public view returns (uint64) {
+        return uint64(prefixes.length - 1);
+    }
+
+    /// @notice The hash chain over the first `count` entries, and the gwei that they deposited.
+    function inboxAt(uint64 count) external view returns (bytes32 inboxHash, uint64 deposited) {
+        return (prefixes[count].hash, prefixes[count].deposited);
+    }
+
+    /// @notice Whether the entry with this index is a deposit that has been refunded.
+    function isRefunded(uint64 index) external view returns (bool) {
+        return prefixes[index + 1].isRefunded;
+    }
+
+    /// @notice The timestamp from which `freeze` succeeds, unless a checkpoint covers the oldest waiting entry first.
+    /// It is the largest uint256 while no entry waits.
+    function freezableAt() public view returns (uint256) {
+        if (consumedCount == inboxCount()) return type(uint256).max;
+        return uint256(prefixes[consumedCount + 1].time) + freezeDelay;
+    }
+
+    /// @notice The current fee for a deposit in wei. It is zero unless the inbox is congested.
+    function depositFee() public view returns (uint256) {
+        return _getPrice() - BASE_PRICE;
+    }
+
+    /// @notice The current fee in wei for forcing an item of this size.
+    function forceFee(uint256 itemBytes) public view returns (uint256) {
+        return _countUnits(itemBytes) * _getPrice();
+    }
+
+    function _countUnits(uint256 itemBytes) private pure returns (uint256) {
+        return 1 + itemBytes / UNIT_BYTES;
+    }
+
+    /// @dev An exponential price, as in EIP-7002, bounds the backlog. A fixed quota would let an attacker lock others
+    /// out at a fixed cost.
+    function _getPrice() private view returns (uint256) {
+        return BASE_PRICE * 2 ** (_getBacklog() / DOUBLING_UNITS);
+    }
+
+    function _getBacklog() private view returns (uint256) {
+        uint256 drained = (block.timestamp - backlogTime) * UNITS_PER_SECOND;
+        return backlog > drained ? backlog - drained : 0;
+    }
+
+    function _addLoad(uint256 units) private {
+        // The price overflows, and so reverts, long before the backlog needs 24 bits.
+        backlog = uint24(_getBacklog() + units);
+        backlogTime = uint40(block.timestamp);
+    }
+
+    function _append(bytes memory entry, uint64 amount) private {
+        uint64 index = inboxCount();
+        bytes32 hash = _link(prefixes[index].hash, entry);
+        prefixes.push(Prefix(hash, prefixes[index].deposited + amount, uint64(block.timestamp), false));
+        emit InboxEntry(index, entry, hash);
+    }
+
+    function _link(bytes32 previous, bytes memory entry) private pure returns (bytes32) {
+        return keccak256(abi.encodePacked(previous, keccak256(entry)));
+    }
+
+    /// @dev A quorum has a power of at least W - F, where F is the largest power below a third of the total W (G1).
+    function _verifyQuorum(bytes32 digest, bytes32[] calldata committee, uint256 signers, bytes calldata signatures)
+        private
+        pure
+    {
+        uint256 totalPower;
+        uint256 signedPower;
+        for (uint256 i = 0; i < committee.length; i++) {
+            uint96 power = uint96(uint256(committee[i]));
+            totalPower += power;
+            if ((signers >> i) & 1 == 1) {
+                require(_recover(digest, signatures) == address(bytes20(committee[i])), InvalidSignature());
+                signatures = signatures[SIGNATURE_BYTES:];
+                signedPower += power;
+            }
+        }
+        require(signatures.length == 0 && signers >> committee.length == 0, InvalidSignature());
+        require(3 * signedPower > 2 * totalPower, NoQuorum());
+    }
+
+    /// @dev Recovers the signer of the first signature. Malleability is harmless, because each validator counts once.
+    function _recover(bytes32 digest, bytes calldata signatures) private pure returns (address signer) {
+        require(signatures.length >= SIGNATURE_BYTES, InvalidSignature());
+        signer = ecrecover(digest, uint8(signatures[64]), bytes32(signatures[:32]), bytes32(signatures[32:64]));
+        require(signer != address(0), InvalidSignature());
+    }
+
+    function _payClaim(Claim calldata claim, Sibling[] calldata path) private {
+        bytes32 digest = sha256(abi.encodePacked(uint8(0), claim.kind, claim.id, claim.payee, claim.amount));
+        uint128 sum = claim.amount;
+        for (uint256 i = 0; i < path.length; i++) {
+            Sibling calldata sibling = path[i];
+            digest = sibling.isLeft
+                ? _hashNode(sibling.digest, sibling.sum, digest, sum)
+                : _hashNode(digest, sum, sibling.digest, sibling.sum);
+            sum += sibling.sum;
+        }
+        uint64 etherTotal = prefixes[consumedCount].deposited;
+        require(digest == etherRoot && sum == etherTotal, InvalidProof());
+
+        uint128 paidBefore = paid[claim.id][claim.payee];
+        require(claim.amount > paidBefore, AlreadyPaid());
+        uint128 due = claim.amount - paidBefore;
+        // Even a false root cannot reach the deposits that wait in the inbox.
+        require(totalPaid + due <= etherTotal, Insolvent());
+        paid[claim.id][claim.payee] = claim.amount;
+        totalPaid += uint64(due);
+        emit ClaimPaid(claim.id, claim.payee, due);
+        _send(claim.payee, uint256(due) * 1 gwei);
+    }
+
+    function _hashNode(bytes32 left, uint128 leftSum, bytes32 right, uint128 rightSum) private pure returns (bytes32) {
+        return sha256(abi.encodePacked(uint8(1), left, leftSum, right, rightSum));
+    }
+
+    function _collect(uint256 cost) private {
+        require(msg.value >= cost, InsufficientValue(cost));
+        if (msg.value > cost) _send(msg.sender, msg.value - cost);
+    }
+
+    function _send(address recipient, uint256 value) private {
+        (bool isSuccess,) = recipient.call{value: value}("");
+        require(isSuccess, TransferFailed());
+    }
+}
