@@ -38,6 +38,7 @@ class SignatureKind(enum.IntEnum):
     BATCH_HEADER = 5
     COMMITMENT = 6
     EXECUTOR = 7
+    INBOX_SEGMENT = 8
 
 
 def compute_signing_bytes(chain_id: Digest, epoch: Epoch, kind: SignatureKind, number: int, digest: Digest) -> bytes:
