@@ -25,6 +25,7 @@ Execution results:
     commitment      The signed Merkle roots of one height.
     leaves          The leaves of those Merkle trees, and paths to them.
     executed        The complete result of executing a block.
+    claims          The leaves of the sum trees that prove solvency and authorize withdrawals.
     proofs          Receipts and other proof files.
     snapshot        The manifest of a state snapshot.
 
