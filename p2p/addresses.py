@@ -102,8 +102,12 @@ def parse_address(address: str) -> tuple[str, int]:
 
 def compute_peer_id(seed: bytes) -> str:
     """Return the base58 peer id of the Ed25519 key of `seed` (32 bytes)."""
-    key = bytes(SigningKey(seed).verify_key)
-    return encode_base58(_IDENTITY_MULTIHASH_PREFIX + _ED25519_KEY_PREFIX + key)
+    return encode_peer_id(bytes(SigningKey(seed).verify_key))
+
+
+def encode_peer_id(public_key: bytes) -> str:
+    """Return the base58 peer id of an Ed25519 public key."""
+    return encode_base58(_IDENTITY_MULTIHASH_PREFIX + _ED25519_KEY_PREFIX + public_key)
 
 
 def is_peer_id(text: object) -> bool:

@@ -16,14 +16,19 @@ def sign_digest(private_key: bytes, digest: bytes) -> bytes:
     return signature[:64] + bytes((signature[64] + 27,))
 
 
-def recover_address(digest: bytes, signature: bytes) -> bytes | None:
-    """Return the 20-byte address that signed `digest`, or None if the signature is malformed or malleated (EIP-2)."""
+def recover_public_key(digest: bytes, signature: bytes) -> PublicKey | None:
+    """Return the key that signed `digest`, or None if the signature is malformed or malleated (EIP-2)."""
     if len(signature) != SIGNATURE_BYTES or signature[64] not in (27, 28):
         return None
     if int.from_bytes(signature[32:64]) > _HALF_CURVE_ORDER:
         return None
     try:
-        key = PublicKey.from_signature_and_message(signature[:64] + bytes((signature[64] - 27,)), digest, None)
+        return PublicKey.from_signature_and_message(signature[:64] + bytes((signature[64] - 27,)), digest, None)
     except ValueError:
         return None
-    return keccak(key.format(compressed=False)[1:])[12:]
+
+
+def recover_address(digest: bytes, signature: bytes) -> bytes | None:
+    """Like `recover_public_key`, but return the key's 20-byte address."""
+    key = recover_public_key(digest, signature)
+    return None if key is None else keccak(key.format(compressed=False)[1:])[12:]

@@ -24,6 +24,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
+from sequencer.types.staking import Registration, make_registration
 
 __all__ = [
     "Account",
@@ -31,10 +32,12 @@ __all__ = [
     "Client",
     "Completion",
     "Fate",
+    "Registration",
     "Sender",
     "SyncClient",
     "conditional",
     "declare_access",
+    "make_registration",
     "open_sender",
     "operation",
     "pack_entries",

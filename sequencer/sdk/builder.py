@@ -12,16 +12,20 @@ from dataclasses import replace
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
+from sequencer.codec import encode
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
 from sequencer.execution.vm.registry import make_vm_factory
 from sequencer.plugins import load_rollup_vm
 from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import (
+    BOND,
     MAX_ACCESS_KEYS_PER_LEG,
     MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
     PAY,
+    SET_KEYS,
+    UNBOND,
     AccessMode,
     AccessSet,
     Argument,
@@ -35,6 +39,7 @@ from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.parameters import MAX_ITEM_BYTES
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
+from sequencer.types.staking import Registration
 
 DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""
@@ -133,8 +138,24 @@ class BundleBuilder:
 
     def add_payment(self, payer: Account | Address, to: Address, amount: int) -> BundleBuilder:
         """Append a transfer from the payer's fee balance. It must be the only leg and have no dependencies (A27)."""
+        return self.add_system_operation(payer, operation(PAY, to, amount))
+
+    def add_bond(self, payer: Account | Address, amount: int) -> BundleBuilder:
+        """Append a system operation that turns `amount` of the payer's fee balance into stake (K1)."""
+        return self.add_system_operation(payer, operation(BOND, amount))
+
+    def add_unbond(self, payer: Account | Address, amount: int) -> BundleBuilder:
+        """Append a system operation that starts to unbond `amount` of the payer's stake (K4)."""
+        return self.add_system_operation(payer, operation(UNBOND, amount))
+
+    def add_registration(self, payer: Account | Address, registration: Registration) -> BundleBuilder:
+        """Append a system operation that registers the keys and hosts of the payer's validator (K2)."""
+        return self.add_system_operation(payer, operation(SET_KEYS, encode(registration)))
+
+    def add_system_operation(self, payer: Account | Address, call: Operation) -> BundleBuilder:
+        """Append a leg on the system state. It must be the only leg and have no dependencies (A27)."""
         address = payer.address if isinstance(payer, Account) else payer
-        self._legs.append(Leg(SYSTEM_NAMESPACE, address, (), (operation(PAY, to, amount),), None))
+        self._legs.append(Leg(SYSTEM_NAMESPACE, address, (), (call,), None))
         return self
 
     def add_dependency(self, bundle_id: Digest) -> BundleBuilder:

@@ -59,6 +59,7 @@ from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
+from sequencer.types.staking import Registration
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 POLL_SECONDS = 0.05
@@ -228,6 +229,19 @@ class Client(RpcCaller):
     async def pay(self, payer: Account, to: Address, amount: int, *, channel: int = 0) -> VerifiedReceipt:
         """Transfer fee balance with `transact` (A27)."""
         return await self.transact(BundleBuilder(self.genesis).add_payment(payer, to, amount), payer, channel=channel)
+
+    async def bond(self, account: Account, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+        """Turn fee balance into stake. With registered keys, it counts from the epoch after the next one (K1)."""
+        return await self.transact(BundleBuilder(self.genesis).add_bond(account, amount), account, channel=channel)
+
+    async def unbond(self, account: Account, amount: int, *, channel: int = 0) -> VerifiedReceipt:
+        """Start to return stake to the fee balance. This restarts the period for stake that is unbonding (K4)."""
+        return await self.transact(BundleBuilder(self.genesis).add_unbond(account, amount), account, channel=channel)
+
+    async def set_keys(self, account: Account, registration: Registration, *, channel: int = 0) -> VerifiedReceipt:
+        """Register the result of `make_registration`. It applies from the epoch after the next one (K2)."""
+        builder = BundleBuilder(self.genesis).add_registration(account, registration)
+        return await self.transact(builder, account, channel=channel)
 
     async def transact(
         self,

@@ -43,6 +43,14 @@ MAX_GROWTH_PER_STEP = 320
 
 PAY = "pay"
 """The system operation pay(to, amount), which transfers fee balance (A27)."""
+BOND = "bond"
+"""The system operation bond(amount), which turns fee balance into stake (K1)."""
+UNBOND = "unbond"
+"""The system operation unbond(amount), which returns stake to the fee balance after the unbonding period (K4)."""
+SET_KEYS = "set_keys"
+"""The system operation set_keys(registration), which registers the account's validator (K2)."""
+ACCUSE = "accuse"
+"""The system operation accuse(offence), which slashes a validator that has equivocated (K3)."""
 
 SEND = "send"
 """The operation that creates a cross-rollup message (A19)."""
@@ -284,6 +292,8 @@ class Bundle(WireStruct, frozen=True, dict=True):
         if self.is_system:
             match self.legs[0].operations:
                 case (Operation(name, (_, int(amount))),) if name == PAY:
+                    return amount
+                case (Operation(name, (int(amount),)),) if name == BOND:
                     return amount
         return 0
 
