@@ -57,7 +57,7 @@ class ReferenceInterpreter(Interpreter):
     def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
         self._header, self._items = header, [(data, _translate_item(checked)) for data, checked in items]
-        results = self.apply_block(BlockPosition(header.height, header.time_ms), self._items)
+        results = self.apply_block(BlockPosition(header.height, header.time_ms, header.is_closing), self._items)
         return tuple(
             ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
         )

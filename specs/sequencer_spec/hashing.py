@@ -25,6 +25,7 @@ class Tag(bytes, enum.Enum):
     MESSAGE = b"ssq-mesg"
     PENDING = b"ssq-pend"
     ORDER = b"ssq-ordr"
+    EPOCH_SEED = b"ssq-seed"
     SCHEDULE = b"ssq-schd"
     RANK = b"ssq-rank"
     MERKLE_LEAF = b"ssq-mlef"

@@ -9,6 +9,8 @@ from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
 
@@ -20,6 +22,7 @@ class Have:
     entries: Annotated[tuple[tuple[ValidatorIndex, Position, Digest], ...], Range(0, 128)]
     delivered: Annotated[tuple[Position, ...], Range(0, 128)]
     late: Annotated[tuple[ValidatorIndex, ...], Range(0, 128)]
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         require(is_ascending(self.late), "late lanes must be strictly ascending")
@@ -27,7 +30,7 @@ class Have:
 
 @dataclass(frozen=True)
 class Hello:
-    """The first message on a connection (F5)."""
+    """The first message on a connection and in an epoch (F5, E6)."""
 
     version: U16
     chain_id: Digest
@@ -39,6 +42,7 @@ class Hello:
     certificates: Annotated[tuple[Certificate, ...], Range(0, 64)]
     votes: Annotated[tuple[Vote, ...], Range(0, 64)]
     have: Have
+    newest_epoch: Epoch = 0
 
 
 @dataclass(frozen=True)
@@ -62,6 +66,7 @@ class GetCertificates:
 
     low: View
     high: View
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         require(1 <= self.low <= self.high, "the range must start at 1 or above and must not be empty")
@@ -75,6 +80,7 @@ class GetBatches:
     tip_digest: Digest
     low: Position
     high: Position
+    epoch: Epoch = 0
 
     def validate(self) -> None:
         require(1 <= self.low <= self.high <= self.low + 15, "the range must have 1..16 positions")
@@ -104,6 +110,21 @@ class SyncResponse:
     commitment: CommitmentCertificate | None
     oldest: Height
     newest: Height
+    epoch_change: EpochChange | None = None
+
+
+@dataclass(frozen=True)
+class GetEpochChanges:
+    """Requests the proofs that consecutive epochs have ended (E6)."""
+
+    first: Epoch
+
+
+@dataclass(frozen=True)
+class EpochChanges:
+    """The requested proofs, in order of epoch."""
+
+    changes: Annotated[tuple[EpochChange, ...], Range(0, 32)]
 
 
 @dataclass(frozen=True)
@@ -169,6 +190,7 @@ MESSAGES: dict[str, dict[int, type]] = {
         9: CommitmentCertificate,
         21: SignedDigest,
         22: GetCertificates,
+        25: L1Vote,
     },
     "data": {
         10: Batch,
@@ -181,6 +203,8 @@ MESSAGES: dict[str, dict[int, type]] = {
         17: GetSnapshotChunk,
         18: SnapshotChunk,
         20: EvidenceMessage,
+        23: GetEpochChanges,
+        24: EpochChanges,
     },
 }
 """The body of each message, by channel and number."""
@@ -196,3 +220,17 @@ def decode_message(data: bytes, channel: str) -> Any:
     number, body = decode(data, tuple[U64, Any])
     require(number in MESSAGES[channel], "the channel has no message with this number", DecodeError)
     return convert(body, MESSAGES[channel][number])
+
+
+def get_epoch(message: Any) -> Epoch | None:
+    """Return the only epoch in which a node processes the message, or None if it does so in any epoch (E6)."""
+    match message:
+        case Hello():
+            return None
+        case Batch() | Proposal():
+            return message.header.epoch
+        case Batches():
+            return message.batches[0].header.epoch if message.batches else None
+        case BlockHeaders():
+            return message.headers[0].epoch if message.headers else None
+    return getattr(message, "epoch", None)

@@ -12,6 +12,7 @@ from sequencer.errors import DecodeError, LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.state.state_tree import StateTree
 from sequencer.types.attestation import VerdictAttestation
+from sequencer.types.block import compute_flags
 from sequencer.types.bundle import Bundle
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis
@@ -41,7 +42,10 @@ class _Chain:
         )
 
     def execute(self, items: list[bytes]) -> ExecutedBlock:
-        parent, height = self.engine.header, self.engine.height + 1
+        latest, height = self.engine.header, self.engine.height + 1
+        epoch = latest.epoch + latest.is_closing
+        parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
+        closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
         header = replace(
             parent,
             view=height,
@@ -49,6 +53,7 @@ class _Chain:
             parent_view=parent.view,
             parent_digest=parent.digest,
             time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms),
         )
         checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
         self.bundles |= {each.bundle.id: each.bundle for _, each in checked if isinstance(each, SignedBundle)}
@@ -65,8 +70,8 @@ class _Chain:
         return {name: _render_roots(self.engine.get_committed_entry(each)) for each, name in self.names.items()}
 
     def render_commitment(self) -> Json:
-        fields = ("batch_root", "pending_root", "outcome_root", "exec_root", "digest")
-        return {field: to_hex(getattr(self.engine.commitment, field)) for field in fields}
+        fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"
+        return {field: to_hex(getattr(self.engine.commitment, field)) for field in fields.split()}
 
 
 def run_genesis(given: Json) -> Json:

@@ -27,7 +27,7 @@ from sequencer_spec.types.block import BlockHeader, Cut, FinalizedBlock, Proposa
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
-PROTOCOL_VERSION = 5
+PROTOCOL_VERSION = 6
 SUSPENSION_VIEWS_PER_VALIDATOR = 64
 MAX_LISTED = 64
 """The limit on the certificates or votes in a HELLO, and on the certificates in a response."""
@@ -193,6 +193,8 @@ class Validator:
 
     def on_message(self, peer: int, message: object) -> None:
         """Process a message, and ban its sender if it is invalid. Its earlier valid parts stay in effect (G5)."""
+        if messages.get_epoch(message) not in (EPOCH, None):  # E6
+            return
         try:
             match message:
                 case messages.Hello():
@@ -235,7 +237,6 @@ class Validator:
     def on_proposal(self, peer: int, proposal: Proposal) -> None:
         """Apply a proposal's certificates, and store it if it is the first of its view (V2, F2, P3)."""
         header, view = proposal.header, proposal.header.view
-        require(header.epoch == EPOCH, "a proposal belongs to the current epoch")
         self.peer_views[peer] = max(view, self.peer_views.get(peer, 0))
         if not self.is_in_window(peer, view):
             return

@@ -30,11 +30,13 @@ def compute_commitment(
         block_digest=header.digest,
         time_ms=header.time_ms,
         parent=parent,
-        validators_hash=interpreter.genesis.committee.digest,
+        validators_hash=interpreter.epochs.committees[header.epoch].digest,
         batch_root=compute_batch_root(list_leaves(list(items))),
         pending_root=compute_pending_root(interpreter),
         outcome_root=compute_root([encode(leaf) for leaf in outcomes]),
         exec_root=compute_root([encode(entry) for entry in list_execution_entries(interpreter)]),
+        next_validators_hash=interpreter.epochs.committees[header.epoch + 1].digest,
+        claims_root=interpreter.claims_root,
     )
 
 

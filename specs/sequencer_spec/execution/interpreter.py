@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.entry import LogEntry, find_parents
+from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
     CHANNEL_BYTES,
     FeeAccounts,
@@ -33,6 +34,8 @@ from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, g
 from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.vm import BlockPosition, State
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.merkle import compute_root
 from sequencer_spec.types.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
@@ -41,6 +44,7 @@ from sequencer_spec.types.attestation import (
     VerdictAttestation,
 )
 from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import CheckedItem, SignedBundle, compute_item_id
@@ -85,6 +89,9 @@ class Interpreter:
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
         self.reserves = Reserves(genesis)
+        self.epochs = Epochs(genesis)
+        self.claims_root: Digest = ZERO_DIGEST
+        """That of the latest block, which is zero unless the block closes its epoch."""
         self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
         self.state_bytes += sum(measure(dict(rollup.state)) for rollup in genesis.rollups if not rollup.executors)
         self.height: Height = 0
@@ -133,7 +140,7 @@ class Interpreter:
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {"state_bytes": self.state_bytes, **self.reserves.entries}
-        state |= self.accounts.entries | self.messages.entries
+        state |= self.accounts.entries | self.messages.entries | self.epochs.entries
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         return {key: value for key, value in state.items() if value}
@@ -169,12 +176,24 @@ class Interpreter:
         """Start the next block."""
         self._block, self.height = block, block.height
         self.decisions, self.decided, self.published = [], [], []
+        self.claims_root = ZERO_DIGEST
 
     def end_block(self) -> None:
-        """Abort the bundles that are due (A8), and record the outbox roots that changed (A19)."""
+        """Abort the bundles that are due (A8), record the outbox roots that changed (A19), and end the epoch (E1)."""
         self._expire()
         if self.decisions:  # Only a decision can change an outbox.
             self.messages.end_block(self.height, self.states)
+        if self._block.is_closing:
+            self.epochs.advance(EpochStart(self.height, self._block.time_ms), self._elect())
+            self.claims_root = self._commit_to_claims()
+
+    def _elect(self) -> Sequence[Validator]:
+        """Return the validators of the epoch after the next one (E1)."""
+        return self.epochs.committees[self.epochs.current + 1].validators
+
+    def _commit_to_claims(self) -> Digest:
+        """Return the claims root of the closing block, which is never zero."""
+        return compute_root([])
 
     def apply_item(self, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
         """Apply the block's next item, decide whatever it makes decidable, and return its status at that point."""

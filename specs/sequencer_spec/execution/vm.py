@@ -43,6 +43,8 @@ class BlockPosition(NamedTuple):
 
     height: Height
     time_ms: int
+    is_closing: bool = False
+    """Whether the block closes its epoch (E3)."""
 
 
 class Revert(Exception):

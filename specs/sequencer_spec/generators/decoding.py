@@ -16,7 +16,9 @@ from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash,
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceIs, Operation, OutputReference
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind
+from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
@@ -28,7 +30,7 @@ CLIENT_TYPES = ("Operation", "Leg", "Commitment", "OutcomeLeaf")
 SIGNATURE = b"\x55" * 64
 HEADER = replace(GENESIS.header, view=2, height=1)
 BATCH = Batch(BatchHeader(0, 1, 1, fill(0), compute_payload_hash(b"\x90"), 1, 0), SIGNATURE, b"\x90")
-COMMITMENT = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *(fill(0x11 * n) for n in range(3, 9)))
+COMMITMENT = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *(fill(0x11 * n) for n in range(3, 11)))
 CHAIN = CertifiedChain((COMMITMENT,), CommitmentCertificate(0, 5, COMMITMENT.digest, b"\1", (SIGNATURE,)))
 
 
@@ -169,6 +171,11 @@ def _list_genesis_cases() -> list[Case]:
     def parameters(**changes: Any) -> Genesis:
         return replace(GENESIS, parameters=Parameters(**changes))
 
+    def with_l1(*addresses: bytes) -> Genesis:
+        validators = tuple(replace(each, l1_address=addresses[i]) for i, each in enumerate(GENESIS.validators))
+        return replace(GENESIS, validators=validators, l1=L1Config(1, b"\xcc" * 20))
+
+    addresses = [bytes([index]) * 20 for index in range(1, 5)]
     external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
@@ -178,6 +185,8 @@ def _list_genesis_cases() -> list[Case]:
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
         ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
         ("A rollup with 16 executors", "5", rollup(external, executors=samples.list_executors("x", 16))),
+        ("A genesis with an L1", "16", with_l1(*addresses)),
+        ("A validator with its own stake account", "objects#validator", validator(account=fill(7))),
         ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
         (
             "A committee with unequal powers",
@@ -211,6 +220,9 @@ def _list_genesis_cases() -> list[Case]:
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),
+        ("An epoch of 499 ms", "14", parameters(epoch_ms=499)),
+        ("A genesis with an L1 and a validator without an L1 address", "16", with_l1(*addresses[:3], b"")),
+        ("An L1 address that two validators share", "16", with_l1(*addresses[:3], addresses[0])),
         ("A validator without power", "objects#genesis", validator(power=0)),
         ("A genesis without validators", "objects#genesis", replace(GENESIS, validators=())),
     ]
@@ -229,7 +241,9 @@ def _list_message_cases() -> list[Case]:
     nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
     have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
     equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(5, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    hello = messages.Hello(6, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
+    change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
     bodies = [
         *(hello, have, Proposal(HEADER, (certificate,), SIGNATURE), vote, certificate, BATCH, CHAIN.certificate),
         messages.GetBlockHeaders(HEADER.digest, 64),
@@ -238,7 +252,7 @@ def _list_message_cases() -> list[Case]:
         messages.GetBatches(1, BATCH.digest, 1, 16),
         messages.Batches(1, (BATCH,)),
         messages.SyncRequest(1, 32),
-        messages.SyncResponse((FinalizedBlock(HEADER, certificate, (BATCH,)),), CHAIN.certificate, 1, 9),
+        messages.SyncResponse((FinalizedBlock(HEADER, certificate, (BATCH,)),), CHAIN.certificate, 1, 9, change),
         messages.GetSnapshot(4),
         messages.SnapshotOffer(1, 9, messages.SnapshotManifest(HEADER, 3, (fill(1),), CHAIN)),
         messages.GetSnapshotChunk(5, 0),
@@ -246,6 +260,9 @@ def _list_message_cases() -> list[Case]:
         messages.EvidenceMessage(equivocation),
         SignedDigest(2, 0, 1, 2, HEADER.digest, SIGNATURE),
         messages.GetCertificates(1, 1),
+        messages.GetEpochChanges(3),
+        messages.EpochChanges((change,)),
+        L1Vote(0, bytes(65)),
     ]
     routes = {cls: (channel, number) for channel, table in messages.MESSAGES.items() for number, cls in table.items()}
 
@@ -272,6 +289,9 @@ def _list_message_cases() -> list[Case]:
         "A request for 17 batches": send(messages.GetBatches(1, BATCH.digest, 1, 17)),
         "A request for 33 blocks": send(messages.SyncRequest(1, 33)),
         "A request for the certificates of view 0": send(messages.GetCertificates(0, 1)),
+        "A response with 33 epoch changes": send(messages.EpochChanges((change,) * 33)),
+        "An epoch change without validators": send(messages.EpochChanges((replace(change, next_validators=()),))),
+        "An L1 vote with a signature of 64 bytes": send(L1Vote(0, SIGNATURE)),
         "A signed digest of kind EXECUTOR": send(SignedDigest(7, 0, 1, 2, HEADER.digest, SIGNATURE)),
         "An equivocation with equal digests": send(
             messages.EvidenceMessage(replace(equivocation, second=equivocation.first))

@@ -5,10 +5,14 @@ from functools import cached_property
 from typing import Annotated, NamedTuple, TypeAlias
 
 from sequencer_spec.encoding import U64, Range, encode
-from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Digest, Epoch, Height, Position, Signature, View
 from sequencer_spec.types.vote import Certificate
+
+FLAG_RESERVED = 1
+FLAG_SUFFIX = 2
+FLAG_CLOSING = 4
 
 
 class Tip(NamedTuple):
@@ -37,6 +41,29 @@ class BlockHeader:
     @cached_property
     def digest(self) -> Digest:
         return hash_tagged(Tag.BLOCK, encode(self))
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether this is the last block of its epoch that is executed (E3)."""
+        return bool(self.flags & FLAG_CLOSING)
+
+    @property
+    def is_suffix(self) -> bool:
+        """Whether the block descends from the closing block of its epoch (E4)."""
+        return bool(self.flags & FLAG_SUFFIX)
+
+
+def make_base_header(closing: BlockHeader, lanes: int) -> BlockHeader:
+    """Return the header from which the epoch after this closing block starts (E5)."""
+    cut = (Tip(0, ZERO_DIGEST),) * lanes
+    return BlockHeader(closing.epoch + 1, 0, closing.height, 0, closing.digest, closing.time_ms, 0, cut)
+
+
+def compute_flags(parent: BlockHeader, time_ms: int, closing_time_ms: int) -> int:
+    """Return the flags that a child of `parent` with this timestamp must have (E3, E4)."""
+    if parent.is_closing or parent.is_suffix:
+        return FLAG_SUFFIX
+    return FLAG_CLOSING if time_ms >= closing_time_ms else 0
 
 
 @dataclass(frozen=True)

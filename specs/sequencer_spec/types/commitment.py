@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from sequencer_spec.encoding import U64, encode, require
-from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, decode_signers
 from sequencer_spec.types.committee import Committee
@@ -27,6 +27,13 @@ class Commitment:
     pending_root: Digest
     outcome_root: Digest
     exec_root: Digest
+    next_validators_hash: Digest = ZERO_DIGEST
+    claims_root: Digest = ZERO_DIGEST
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the block closes its epoch (E5)."""
+        return self.claims_root != ZERO_DIGEST
 
     @property
     def digest(self) -> Digest:

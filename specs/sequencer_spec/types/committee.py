@@ -3,20 +3,45 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Annotated, TypeAlias
 
-from sequencer_spec.encoding import encode, require
+from sequencer_spec.encoding import U32_MAX, Range, encode, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import verify
-from sequencer_spec.types.primitives import Digest, Epoch, PublicKey, Signature, ValidatorIndex, View
+from sequencer_spec.types.primitives import (
+    MAX_COMMITTEE_SIZE,
+    Address,
+    Digest,
+    EncryptionKey,
+    Epoch,
+    OptionalL1Address,
+    PeerId,
+    PublicKey,
+    Signature,
+    ValidatorId,
+    ValidatorIndex,
+    View,
+)
 
 
 @dataclass(frozen=True)
 class Validator:
     """A member of the committee."""
 
-    name: str
+    name: Annotated[str, Range(0, 32)]
     public_key: PublicKey
-    power: int
+    power: Annotated[int, Range(1, U32_MAX)]
+    id: ValidatorId = 0
+    account: Address = bytes(32)
+    l1_address: OptionalL1Address = b""
+    encryption_key: EncryptionKey = b""
+    votes: PeerId = ""
+    data: PeerId = ""
+    open: PeerId = ""
+    address: Annotated[str, Range(0, 260)] = ""
+
+
+Validators: TypeAlias = Annotated[tuple[Validator, ...], Range(1, MAX_COMMITTEE_SIZE)]
 
 
 @dataclass(frozen=True)
@@ -89,3 +114,8 @@ class Committee:
             while not self.is_weak_quorum(map(self.get_leader, range(start, start + longest + 1))):
                 longest += 1
         return longest
+
+
+def make_committee(chain_id: Digest, epoch: Epoch, validators: Sequence[Validator]) -> Committee:
+    """Return the committee of an epoch, with the seed that the chain id and the epoch determine (E5)."""
+    return Committee(epoch, tuple(validators), hash_tagged(Tag.EPOCH_SEED, chain_id, epoch))

@@ -11,7 +11,8 @@ from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
-from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.committee import Committee, Validator, make_committee
+from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import (
     MAX_COMMITTEE_SIZE,
@@ -19,6 +20,9 @@ from sequencer_spec.types.primitives import (
     SYSTEM_NAME,
     Address,
     Digest,
+    EncryptionKey,
+    OptionalL1Address,
+    PeerId,
     PublicKey,
     RollupId,
     StateKey,
@@ -31,7 +35,6 @@ EVM_VM = "evm"
 ANVIL_VM = "anvil"
 
 Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
-PeerId: TypeAlias = Annotated[str, Range(0, 128)]
 
 
 @dataclass(frozen=True)
@@ -44,6 +47,14 @@ class GenesisValidator:
     votes: PeerId
     data: PeerId
     open: PeerId
+    account: Address | None = None
+    l1_address: OptionalL1Address = b""
+    encryption_key: EncryptionKey = b""
+
+    def to_validator(self, index: int) -> Validator:
+        """Return the member of the committees of epochs 0 and 1 (E1)."""
+        keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
+        return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
 
 
 @dataclass(frozen=True)
@@ -81,6 +92,7 @@ class Rollup:
     executors: Annotated[tuple[GenesisExecutor, ...], Range(0, MAX_EXECUTORS)] = ()
     chain_id: Annotated[int, Range(0, 2**53 - 1)] = 0
     plugin: Plugin | None = None
+    recovery_address: OptionalL1Address = b""
 
     def validate(self) -> None:
         is_external = self.kind == RollupKind.EXTERNAL
@@ -108,6 +120,7 @@ class Genesis:
     rollups: Annotated[tuple[Rollup, ...], Range(1, 256)]
     fee_balances: Annotated[tuple[tuple[Address, U64], ...], Range(0, MAX_GENESIS_ENTRIES)]
     parameters: Parameters
+    l1: L1Config | None = None
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]
@@ -122,6 +135,10 @@ class Genesis:
         require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
+        if self.l1 is not None:
+            addresses = [validator.l1_address for validator in self.validators]
+            require(all(len(address) == 20 for address in addresses), "every validator needs an L1 address")
+            require(_are_distinct(addresses), "L1 addresses must be distinct")
 
     @cached_property
     def chain_id(self) -> Digest:
@@ -129,9 +146,8 @@ class Genesis:
 
     @cached_property
     def committee(self) -> Committee:
-        """The validators of epoch 0, whose seed is the chain id."""
-        validators = tuple(Validator(each.name, each.public_key, each.power) for each in self.validators)
-        return Committee(0, validators, self.chain_id)
+        """The validators of epoch 0."""
+        return make_committee(self.chain_id, 0, [each.to_validator(i) for i, each in enumerate(self.validators)])
 
     @property
     def header(self) -> BlockHeader:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from sequencer_spec.encoding import U64, Range, require
+from sequencer_spec.encoding import U32_MAX, U64, Range, require
 from sequencer_spec.types.batch import MAX_BATCH_PAYLOAD_BYTES
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES
 
@@ -49,6 +49,9 @@ class Parameters:
     evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 2_000_000
     evm_gas_burst: Annotated[int, Range(1, 10**9)] = 8_000_000
     evm_slow_precompiles: bool = False
+    epoch_ms: Annotated[int, Range(500, 2**48)] = 3_600_000
+    stake_unit: Annotated[int, Range(1, U32_MAX)] = 1_000_000
+    unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000
 
     def validate(self) -> None:
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")

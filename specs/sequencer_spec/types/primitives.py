@@ -18,6 +18,7 @@ PublicKey: TypeAlias = Annotated[bytes, Range(32, 32)]
 Address: TypeAlias = PublicKey
 Signature: TypeAlias = Annotated[bytes, Range(64, 64)]
 ValidatorIndex: TypeAlias = U16
+ValidatorId: TypeAlias = U32
 Epoch: TypeAlias = U64
 View: TypeAlias = U64
 Height: TypeAlias = U64
@@ -30,3 +31,8 @@ StateValue: TypeAlias = int | bytes
 StoredValue: TypeAlias = Annotated[int, Range(1, U64_MAX)] | Annotated[bytes, Range(1, MAX_VALUE_BYTES)]
 """The value of a key that is present."""
 SignerBitmap: TypeAlias = Annotated[bytes, Range(0, MAX_COMMITTEE_SIZE // 8)]
+PeerId: TypeAlias = Annotated[str, Range(0, 128)]
+L1Address: TypeAlias = Annotated[bytes, Range(20, 20)]
+OptionalL1Address: TypeAlias = Annotated[bytes, Range(0, 20)]
+L1Signature: TypeAlias = Annotated[bytes, Range(65, 65)]
+EncryptionKey: TypeAlias = Annotated[bytes, Range(0, 33)]

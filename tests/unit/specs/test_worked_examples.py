@@ -109,7 +109,7 @@ def test_signed_item_matches_the_worked_example() -> None:
 
 
 def test_E2_commitment_digest_matches_the_worked_example() -> None:
-    roots = tuple(fill(byte) for byte in (0x33, 0x44, 0x55, 0x66, 0x77, 0x88))
+    roots = tuple(fill(byte) for byte in (0x33, 0x44, 0x55, 0x66, 0x77, 0x88, 0x99, 0xAA))
     commitment = Commitment(fill(0x11), 0, 5, fill(0x22), 1_700_000_000_000, *roots)
     assert commitment.digest == read_hex(OBJECTS, "commitment-digest")
 

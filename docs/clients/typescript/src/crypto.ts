@@ -16,6 +16,7 @@ const TAGS = {
   LEG: "ssq-leg0",
   COMMITMENT: "ssq-cmmt",
   VALIDATORS: "ssq-vals",
+  EPOCH_SEED: "ssq-seed",
   SCHEDULE: "ssq-schd",
   MERKLE_LEAF: "ssq-mlef",
   MERKLE_NODE: "ssq-mnod",

@@ -1,5 +1,5 @@
 /** The genesis, which is all that a client has to trust (specs/objects.md, "Genesis"). */
-import type { Hex } from "viem";
+import { size, type Hex } from "viem";
 import * as c from "./codec.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
 import { longestFaultyRun } from "./leaders.js";
@@ -18,7 +18,21 @@ const label = c.pattern(/^[a-z][a-z0-9-]{0,31}$/);
 const host = c.text(128);
 const memberKey = c.refine(c.publicKey, isPrimeOrderKey, "a canonical point of the prime-order group");
 const member = { name: label, publicKey: memberKey, power: c.bigUint(1n, 2n ** 32n - 1n) };
-const validator = c.struct({ ...member, votesHost: host, dataHost: host, openHost: host });
+const hosts = { votesHost: host, dataHost: host, openHost: host };
+const secp256k1Keys = { l1Address: c.bytes(0, 20), encryptionKey: c.bytes(0, 33) };
+const validator = c.struct({ ...member, ...hosts, account: c.nullable(c.publicKey), ...secp256k1Keys });
+
+/** A member of a committee (specs/objects.md, "Validator"). */
+export const committeeMember = c.struct({
+  name: c.text(32),
+  publicKey: c.publicKey,
+  power: member.power,
+  id: c.u32,
+  account: c.publicKey,
+  ...secp256k1Keys,
+  ...hosts,
+  address: c.text(260),
+});
 
 const rollup = c.struct({
   id: c.uint(0xffff_ffff, 1),
@@ -29,6 +43,7 @@ const rollup = c.struct({
   executors: c.ascending(c.list(c.struct({ name: label, publicKey: memberKey }), 16), (executor) => executor.name),
   evmChainId: c.bigUint(0n, 2n ** 53n - 1n),
   plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
+  recoveryAddress: c.bytes(0, 20),
 });
 
 const genesis = c.struct({
@@ -42,6 +57,7 @@ const genesis = c.struct({
     ({ account }) => account,
   ),
   parameters,
+  l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20) })),
 });
 
 export type Rollup = c.Decoded<typeof rollup>;
@@ -88,8 +104,15 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.parameters.maxBatchBytes",
     "small enough for the number of validators",
   );
+  const l1Addresses = validators.map(({ l1Address }) => l1Address);
+  c.check(
+    fields.l1 === null || (isDistinct(l1Addresses) && l1Addresses.every((address) => size(address) === 20)),
+    "genesis.validators",
+    "given distinct L1 addresses of 20 bytes",
+  );
 
-  const committee = c.struct({ epoch: c.u64, members: c.list(c.struct({ ...member, publicKey: c.publicKey })) });
+  const committee = c.struct({ epoch: c.u64, members: c.list(committeeMember) });
+  const members = validators.map((each, id) => ({ ...each, id, account: each.account ?? each.publicKey, address: "" }));
   const powers = validators.map(({ power }) => power);
   const totalPower = powers.reduce((sum, power) => sum + power);
   const faultyPower = (totalPower - 1n) / 3n;
@@ -97,9 +120,9 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   return {
     ...fields,
     chainId,
-    validatorsHash: hash("VALIDATORS", c.serialize(committee, { epoch: 0n, members: validators })),
+    validatorsHash: hash("VALIDATORS", c.serialize(committee, { epoch: 0n, members })),
     quorumPower: totalPower - faultyPower,
-    minDecideWithin: Math.min(longestFaultyRun(chainId, powers, faultyPower) + 5, 256),
+    minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", chainId, 0n), powers, faultyPower) + 5, 256),
   };
 }
 

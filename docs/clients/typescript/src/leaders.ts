@@ -3,13 +3,13 @@ import type { Hex } from "viem";
 import { hash } from "./crypto.js";
 
 /** Returns the index of the leader in each slot. */
-function leaderSchedule(chainId: Hex, powers: bigint[]): number[] {
+function leaderSchedule(seed: Hex, powers: bigint[]): number[] {
   const totalPower = powers.reduce((sum, power) => sum + power);
   const members = powers.map((power, index) => ({
     index,
     power,
     credit: 0n,
-    rank: hash("SCHEDULE", chainId, BigInt(index)),
+    rank: hash("SCHEDULE", seed, BigInt(index)),
   }));
   members.sort((a, b) => (a.rank < b.rank ? -1 : 1));
   return Array.from({ length: 16 * powers.length }, () => {
@@ -21,8 +21,8 @@ function leaderSchedule(chainId: Hex, powers: bigint[]): number[] {
 }
 
 /** Returns the greatest number of consecutive views whose leaders together have at most `faultyPower`, or 1 (T1). */
-export function longestFaultyRun(chainId: Hex, powers: bigint[], faultyPower: bigint): number {
-  const schedule = leaderSchedule(chainId, powers);
+export function longestFaultyRun(seed: Hex, powers: bigint[], faultyPower: bigint): number {
+  const schedule = leaderSchedule(seed, powers);
   const runs = schedule.map((_, start) => {
     const leaders = new Set<number>();
     let power = 0n;

@@ -42,6 +42,9 @@ export const parameters = c.refine(
     evmGasPerSecond: range(1, 1_000_000_000),
     evmGasBurst: range(1, 1_000_000_000),
     evmSlowPrecompiles: c.bool,
+    epochMs: range(500, 2 ** 48),
+    stakeUnit: range(1, 0xffff_ffff),
+    unbondingMs: range(1, 2 ** 48),
   }),
   (p) =>
     p.maxViewTimeoutMs >= p.viewTimeoutBaseMs &&

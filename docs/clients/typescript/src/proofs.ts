@@ -23,6 +23,8 @@ export const commitment = c.struct({
   pendingRoot: c.digest,
   outcomeRoot: c.digest,
   execRoot: c.digest,
+  nextValidatorsHash: c.digest,
+  claimsRoot: c.digest,
 });
 type Commitment = c.Decoded<typeof commitment>;
 

@@ -75,7 +75,6 @@ def _add_pushes(suite: Suite) -> None:
     s.push(replace(s.batch(s.a), signature=bytes(64))).expect(banned=[s.a], stored=None)
 
     for subject, changes in (
-        ("epoch", {"epoch": 1}),
         ("payload hash", {"payload_hash": fill(1)}),
         ("size", {"payload_bytes": 2}),
     ):

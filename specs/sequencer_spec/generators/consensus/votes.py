@@ -35,8 +35,8 @@ def _add_first_votes(suite: Suite) -> None:
     s = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.2")
     s.certify(FINALIZE, block := s.block(1)).propose(block).expect()
 
-    s = suite.negative("A proposal of another epoch bans its sender", "V1.1 G5.3")
-    s.propose(s.block(1, epoch=1)).expect(banned=[s.a])
+    s = suite.negative("A proposal of another epoch is ignored", "V1.1")
+    s.propose(s.block(1, epoch=1)).expect()
 
     s = suite.negative("A second proposal in a view gets no vote", "V1.3 V2.4 X1.1")
     s.propose(s.block(1)).expect("notarize").propose(s.block(1, time_ms=s.root.time_ms + 2)).expect()

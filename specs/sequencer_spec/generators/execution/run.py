@@ -19,6 +19,7 @@ from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer_spec.types.block import compute_flags, make_base_header
 from sequencer_spec.types.commitment import ExecutionEntry
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.outcome import ItemResult, Status
@@ -29,7 +30,8 @@ DESCRIPTION = """
     Input: `genesis` is the encoded genesis, and `blocks` lists blocks by ascending `height`. The `bytes` of a block's
     `items` are its ordered items, to which the stateless checks have not been applied. Heights that are not listed are
     empty blocks. Each header is its parent's with these fields changed: view and height are the height, parent_view is
-    the height minus 1, parent_digest is the parent's digest, and time_ms is 1000 more than the parent's.
+    the parent's view, parent_digest is the parent's digest, time_ms is 1000 more than the parent's, and flags marks a
+    closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5).
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
@@ -43,7 +45,7 @@ DESCRIPTION = """
     - `resolved_heights`: those of all entries under the exec root, in order.
     - `roots`: by namespace, the `state_root`, `receipt_root` and `outbox_root` under the exec root. Each appears only
     if it differs since, and namespaces without a difference are omitted.
-    - `commitment`: the four roots and the `digest` of the block's commitment.
+    - `commitment`: the five roots, `next_validators_hash` and the `digest` of the block's commitment.
     """
 EXECUTOR_DESCRIPTION = """
     The node also executes the external rollup whose id is the input `executes`. Each block has the further output
@@ -68,7 +70,9 @@ class Chain:
 
     def execute(self, items: list[bytes]) -> list[ItemResult]:
         """Execute the next block."""
-        parent, height = self.header, self.header.height + 1
+        parent, height, epochs = self.header, self.header.height + 1, self.interpreter.epochs
+        if parent.is_closing:
+            parent = make_base_header(parent, epochs.committees[epochs.current].size)
         self.header = replace(
             parent,
             view=height,
@@ -76,9 +80,11 @@ class Chain:
             parent_digest=parent.digest,
             parent_view=parent.view,
             time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, epochs.closing_time_ms),
         )
         checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
-        results = self.interpreter.apply_block(BlockPosition(height, self.header.time_ms), checked)
+        position = BlockPosition(height, self.header.time_ms, self.header.is_closing)
+        results = self.interpreter.apply_block(position, checked)
         self.commitment = compute_commitment(self.interpreter, self.header, checked, self.commitment.digest)
         if self.executor is not None:
             admitted = [checked[result.index][1] for result in results if result.status is Status.COMMIT]
@@ -97,8 +103,8 @@ class Chain:
 
     def render_commitment(self) -> Json:
         """Return the roots and the digest of the commitment."""
-        fields = ("batch_root", "pending_root", "outcome_root", "exec_root", "digest")
-        return {field: to_hex(getattr(self.commitment, field)) for field in fields}
+        fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"
+        return {field: to_hex(getattr(self.commitment, field)) for field in fields.split()}
 
 
 def run_genesis(given: Json) -> Json:

@@ -107,7 +107,7 @@ class Scenario:
         self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
         self._interpreter = Interpreter(genesis)
-        self._interpreter.begin_block(BlockPosition(1, BLOCK_INTERVAL_MS))
+        self._begin_block(1)
         self._items: dict[Digest, tuple[bytes, str]] = {}
         self._entries: dict[Digest, LogEntry] = {}
         self._expected: list[tuple[ItemResult, str, Height | None]] = []
@@ -121,8 +121,13 @@ class Scenario:
         for _ in range(blocks):
             self._end_block()
             height = self._interpreter.height + 1
-            self._interpreter.begin_block(BlockPosition(height, height * BLOCK_INTERVAL_MS))
+            self._begin_block(height)
         self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
+
+    def _begin_block(self, height: Height) -> None:
+        time_ms = self.genesis.time_ms + height * BLOCK_INTERVAL_MS
+        is_closing = time_ms >= self._interpreter.epochs.closing_time_ms
+        self._interpreter.begin_block(BlockPosition(height, time_ms, is_closing))
 
     def _end_block(self) -> None:
         interpreter, height = self._interpreter, self._interpreter.height
