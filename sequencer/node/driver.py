@@ -36,6 +36,7 @@ from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
     LoadBlocks,
+    LoadEpochChanges,
     LoadSnapshot,
     LoadSnapshotChunk,
     PublishExecutorVotes,
@@ -48,7 +49,9 @@ from sequencer.types.effects import (
     StoreEvidence,
     StoreExecution,
     SubmissionResult,
+    UpdateMembership,
 )
+from sequencer.types.epoch_change import Membership
 from sequencer.types.events import (
     Continued,
     Event,
@@ -78,7 +81,7 @@ MAX_PENDING_SUBMISSION_BYTES = 64 << 20
 _ROUNDING_SECONDS = 0.000_5
 """Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
 
-LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadSnapshot | LoadSnapshotChunk
+LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadEpochChanges | LoadSnapshot | LoadSnapshotChunk
 _CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
 """Requested checks, each with its results so far."""
 _T = TypeVar("_T")
@@ -107,6 +110,8 @@ class EffectSink(Protocol):
     def broadcast(self, message: PeerMessage) -> None: ...
 
     def ban(self, peer: ValidatorIndex, reason: str) -> None: ...
+
+    def update_membership(self, membership: Membership) -> None: ...
 
     def publish(self, items: Sequence[bytes]) -> None: ...
 
@@ -290,6 +295,8 @@ class Driver:
                 self._sink.send(peer, message)
             case Broadcast(message):
                 self._sink.broadcast(message)
+            case UpdateMembership(membership):
+                self._sink.update_membership(membership)
             case PublishItems(items):
                 self._sink.publish(items)
             case PublishExecutorVotes(votes):
@@ -299,7 +306,7 @@ class Driver:
                 self.call_client(call)
             case RespondToSubmission(request, submissions):
                 self._respond(request, submissions)
-            case LoadBlocks() | LoadBatches() | LoadSnapshot() | LoadSnapshotChunk():
+            case LoadBlocks() | LoadBatches() | LoadEpochChanges() | LoadSnapshot() | LoadSnapshotChunk():
                 self._start(self._load, effect)
             case InstallSnapshot(manifest):
                 self._sink.on_installed(manifest.commitment)
@@ -333,6 +340,8 @@ class Driver:
                 return self._store.load_blocks(request, from_height, count)
             case LoadBatches():
                 return self._store.load_batches(effect)
+            case LoadEpochChanges():
+                return self._store.load_epoch_changes(effect)
             case LoadSnapshot():
                 return self._store.load_snapshot(effect)
             case LoadSnapshotChunk():

@@ -1,4 +1,4 @@
-"""Serve blocks, batches and snapshots to followers: full nodes and executors that connect to the public host.
+"""Serve blocks, batches, epoch changes and snapshots to followers: full nodes and executors on the public host.
 
 The message router passes their requests here, bypassing the replica. A request for a block that does not exist yet is
 long-polled. Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
@@ -21,17 +21,16 @@ from p2p.network import Network
 from sequencer.consensus.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.store.interface import Store
 from sequencer.sync.servers import make_batches_response, make_blocks_response, make_chunk, make_offer
-from sequencer.types.effects import LoadBatches, LoadSnapshot, LoadSnapshotChunk
+from sequencer.types.effects import LoadBatches, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk
 from sequencer.types.evidence import Evidence
 from sequencer.types.peer_messages import (
-    Batches,
+    EpochChanges,
     EvidenceMessage,
     GetBatches,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     PeerMessage,
-    SnapshotChunk,
-    SnapshotOffer,
     SyncRequest,
     SyncResponse,
     encode_message,
@@ -56,10 +55,11 @@ The peer requests one block at a time, so a weight alone would not put it first.
 MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response, because even an empty one needs a store read."""
 
-FollowerRequest: TypeAlias = SyncRequest | GetBatches | GetSnapshot | GetSnapshotChunk
+FollowerRequest: TypeAlias = SyncRequest | GetBatches | GetEpochChanges | GetSnapshot | GetSnapshotChunk
 REQUEST_NAMES: dict[type, str] = {
     SyncRequest: "blocks",
     GetBatches: "batches",
+    GetEpochChanges: "epoch_changes",
     GetSnapshot: "offers",
     GetSnapshotChunk: "chunks",
 }
@@ -239,14 +239,16 @@ class FollowerServer:
             self._cached_response = (pending.request, seen_height, payload)
         return payload
 
-    def _load(self, request: FollowerRequest) -> SyncResponse | Batches | SnapshotOffer | SnapshotChunk:
+    def _load(self, request: FollowerRequest) -> PeerMessage:
         """Read the response from the store. This runs in a worker thread."""
         store = self._store
         match request:
             case SyncRequest(from_height, count):
                 return make_blocks_response(store.load_blocks(0, from_height, count))
-            case GetBatches(lane, tip_digest, low, high):
+            case GetBatches(lane, tip_digest, low, high, _):
                 return make_batches_response(lane, store.load_batches(LoadBatches(0, lane, tip_digest, low, high)))
+            case GetEpochChanges(first):
+                return EpochChanges(store.load_epoch_changes(LoadEpochChanges(0, first)).changes)
             case GetSnapshot(above):
                 return make_offer(store.load_snapshot(LoadSnapshot(0, above)))
             case GetSnapshotChunk(height, index):

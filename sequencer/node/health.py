@@ -17,8 +17,9 @@ from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.replica.statistics import ReplicaStatistics
+from sequencer.types.epoch_change import Membership
 from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Height, ValidatorIndex
+from sequencer.types.primitives import Height
 
 CHECK_INTERVAL_SECONDS = 0.5
 CLOCK_SKEW_WARNING_MS = 2_000
@@ -55,14 +56,13 @@ class HealthMonitor(Collector):
     def __init__(
         self,
         genesis: Genesis,
-        index: ValidatorIndex | None,
+        get_membership: Callable[[], Membership],
         max_lag_seconds: float,
         observe: Callable[[], tuple[ReplicaStatistics, Height]],
         log: FilteringBoundLogger,
     ) -> None:
         """`observe` returns the replica's statistics and the highest height that is executed and stored."""
-        self._committee = genesis.committee
-        self._index = index
+        self._get_membership = get_membership
         self._window = max_lag_seconds + (genesis.parameters.idle_ms + genesis.parameters.commitment_interval_ms) / 1000
         self._observe = observe
         self._log = log
@@ -110,16 +110,15 @@ class HealthMonitor(Collector):
         return {problem.value: description for problem, description in found}
 
     def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
-        own = [self._index] if self._index is not None and statistics.role == "validator" else []
-        if self._committee.is_quorum(sorted([*own, *statistics.peers])):
+        membership = self._get_membership()
+        committee, members = membership.committee, membership.committee.select_members(statistics.peers)
+        own = [membership.index] if membership.index is not None and statistics.role == "validator" else []
+        if committee.is_quorum([*own, *members]):
             return
         if not statistics.peers:
             yield Problem.NO_PEERS, "no other validator is connected" if own else "no validator is connected"
         if own:
-            yield (
-                Problem.NO_QUORUM,
-                f"only {len(statistics.peers) + 1} of {self._committee.size} validators are reachable",
-            )
+            yield (Problem.NO_QUORUM, f"only {len(members) + 1} of {committee.size} validators are reachable")
 
     def _check_progress(self, statistics: ReplicaStatistics, stored: Height) -> Iterator[tuple[Problem, str]]:
         past, finalized, certified = self._samples[0], statistics.finalized_height, statistics.certified_height

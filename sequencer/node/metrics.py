@@ -41,6 +41,7 @@ class NodeCollector(Collector):
         replica, store = self.replica.get_statistics(), self.store.get_statistics()
         network = self.network.get_statistics()
         for name, description, value in (
+            ("epoch", "Current epoch.", replica.epoch),
             ("view", "Current consensus view.", replica.view),
             ("finalized_height", "Highest finalized height.", replica.finalized_height),
             ("executed_height", "Highest executed height.", replica.executed_height),

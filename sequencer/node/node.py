@@ -222,7 +222,7 @@ async def _run_services(
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     health = HealthMonitor(
         genesis,
-        find_validator_index(home),
+        lambda: replica.membership,
         config.health.max_lag_seconds,
         lambda: (replica.get_statistics(), publisher.height),
         log,

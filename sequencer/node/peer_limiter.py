@@ -1,9 +1,9 @@
 """Filter and rate-limit a validator's messages by type, before they are decoded.
 
-The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, repeated HELLOs and requests
+The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, excess HELLOs and requests
 from a peer that has exhausted its byte budget. A dropped message costs no decoding, signature check or disk read.
 
-HELLO is the first message on a connection.
+HELLO is the first message on a connection, and is sent again in each epoch.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ from p2p.rate_limit import TokenBucket
 from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
+    EpochChanges,
     GetBatches,
     GetBlockHeaders,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     Hello,
@@ -37,10 +39,14 @@ REQUEST_COST_BYTES: dict[type, int] = {
     GetBlockHeaders: 128 << 10,
     GetBatches: 64 << 10,
     SyncRequest: 2 << 20,
+    GetEpochChanges: 128 << 10,
     GetSnapshot: 2 << 20,
     GetSnapshotChunk: 64 << 10,
 }
 """The fixed charge for each request type, which covers disk reads. The response's size is charged in addition."""
+HELLOS_PER_SECOND = 4
+HELLO_BURST = 8
+"""A peer sends at most two HELLOs per epoch, so these limits suit epochs of half a second or more (E6)."""
 MAX_OUTSTANDING_REQUESTS = 256
 """The most responses of one type that are expected from a peer at a time."""
 
@@ -48,6 +54,7 @@ _RESPONSE_TYPES: dict[type, type] = {
     GetBlockHeaders: BlockHeaders,
     GetBatches: Batches,
     SyncRequest: SyncResponse,
+    GetEpochChanges: EpochChanges,
     GetSnapshot: SnapshotOffer,
     GetSnapshotChunk: SnapshotChunk,
 }
@@ -62,7 +69,7 @@ class PeerLimiter:
         self._headers, self._bulk = _make_bucket(share * HEADERS_SHARE), _make_bucket(share)
         self._counters = counters
         self._outstanding: Counter[type] = Counter()
-        self._has_hello = False
+        self._hellos = TokenBucket(HELLOS_PER_SECOND, HELLO_BURST)
 
     def on_sent(self, message: PeerMessage, size: int, now: float) -> None:
         """Record an outgoing message: expect a response to a request, or charge the peer for a response."""
@@ -76,10 +83,10 @@ class PeerLimiter:
         """Return whether an incoming message of type `kind` should be decoded, and charge for it if it is a request."""
         if kind is Hello:
             # This is not a violation. A peer that was suspended sends one HELLO for each reconnection that it missed.
-            if self._has_hello:
+            if self._hellos.get_delay(now) > 0:
                 self._counters["hellos_repeated"] += 1
                 return False
-            self._has_hello = True
+            self._hellos.charge(1, now)
         elif kind is not None and kind in _RESPONSE_TYPES.values():
             if not self._outstanding[kind]:
                 self._counters["responses_unsolicited"] += 1

@@ -22,7 +22,9 @@ from sequencer.node.recent_blocks import RecentBlocks
 from sequencer.node.router import MessageRouter
 from sequencer.node.verdict_gossip import VerdictGossip
 from sequencer.types.attestation import ExecutorVote
+from sequencer.types.block import BlockHeader
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import Evidence, compute_evidence_id
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import Status
@@ -61,6 +63,13 @@ class Publisher:
         self._block_items = Histogram(
             "sequencer_block_items", "Items per block.", registry=registry, buckets=(0, 1, 4, 16, 64, 256, 1024, 4096)
         )
+        self._epoch_pause = Histogram(
+            "sequencer_epoch_pause_seconds",
+            "Time from storing an epoch's closing block until storing the next epoch's first block.",
+            registry=registry,
+        )
+        self._closed_at: float | None = None
+        """The time at which the newest block was stored, if it closes its epoch."""
         self._changed = trio.lowlevel.ParkingLot()
 
     def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
@@ -71,6 +80,9 @@ class Publisher:
 
     def ban(self, peer: ValidatorIndex, reason: str) -> None:
         self._router.ban(peer, reason)
+
+    def update_membership(self, membership: Membership) -> None:
+        self._router.update_membership(membership)
 
     def publish(self, items: Sequence[bytes]) -> None:
         self._gossip.publish(items)
@@ -87,6 +99,15 @@ class Publisher:
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
         self._block_items.observe(len(block.results))
         self._log_block(block)
+        self._measure_epoch_pause(block.header)
+
+    def _measure_epoch_pause(self, header: BlockHeader) -> None:
+        now = trio.current_time()
+        if self._closed_at is not None:
+            pause = now - self._closed_at
+            self._epoch_pause.observe(pause)
+            self._log.info("epoch_started", epoch=header.epoch, height=header.height, pause_ms=round(pause * 1000))
+        self._closed_at = now if header.is_closing else None
 
     def on_certified(self, certificate: CommitmentCertificate) -> None:
         self.recent.add_certificate(certificate)
@@ -96,6 +117,7 @@ class Publisher:
         self._log.warning(
             "evidence_stored",
             rule=evidence.kind.rule,
+            epoch=evidence.epoch,
             validator=evidence.signer,
             number=evidence.number,
             id=compute_evidence_id(evidence).hex(),
@@ -103,7 +125,7 @@ class Publisher:
 
     def on_installed(self, commitment: Commitment) -> None:
         self.height, self.commitment = commitment.height, commitment.digest
-        self.recent = RecentBlocks()
+        self.recent, self._closed_at = RecentBlocks(), None
         self._notify()
         self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())
 
@@ -126,6 +148,7 @@ class Publisher:
         log = self._log.bind(height=block.header.height)
         log.info(
             "block_executed",
+            epoch=block.header.epoch,
             view=block.header.view,
             digest=block.header.digest.hex(),
             commitment=block.commitment.digest.hex(),

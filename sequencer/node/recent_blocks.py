@@ -41,8 +41,10 @@ class RecentBlocks:
         return BlockRecord(self._blocks[height], self._certificates.get(height))
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the lowest certificate at or above the height of a block that is in the cache."""
-        return next((found for found in self._certificates.values() if found.height >= height), None)
+        """Return the lowest certificate at or above the height of a block in the cache, within its epoch."""
+        found = next((found for found in self._certificates.values() if found.height >= height), None)
+        block = self._blocks.get(height)
+        return None if found is not None and block is not None and found.epoch != block.header.epoch else found
 
 
 def _count_leaves(block: ExecutedBlock) -> int:

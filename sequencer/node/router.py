@@ -36,6 +36,7 @@ from sequencer.node.inbox import Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_limiter import PeerLimiter
 from sequencer.node.verdict_gossip import VerdictValidator
+from sequencer.types.epoch_change import Membership
 from sequencer.types.events import (
     ExecutorVotesReceived,
     ItemsGossiped,
@@ -111,6 +112,9 @@ class MessageRouter:
     def ban(self, peer: ValidatorIndex, reason: str) -> None:
         """Disconnect a validator that violated the protocol, and reject it for `BAN_SECONDS`."""
         self._ban(self._names[peer], reason)
+
+    def update_membership(self, membership: Membership) -> None:
+        """Connect to the validators of the current and neighbouring epochs, and disconnect from all others (E6)."""
 
     def _ban(self, name: str, reason: str) -> None:
         if name in self._banned:

@@ -9,6 +9,7 @@ segments       The append-only files that hold it.
 index          The SQLite index of those files, which is updated in the background.
 transaction_index   Its tables for finding items by id.
 snapshots      Execution states for restarts and state sync.
+epoch_changes  The proofs of epoch changes.
 evidence_log   Evidence against Byzantine validators.
 encoding       The checksummed record format.
 disk           File operations and fsync.

@@ -30,6 +30,7 @@ from sequencer.store.encoding import (
     decode_executed_block,
     decode_stored_block,
 )
+from sequencer.store.epoch_changes import EpochChangeStore
 from sequencer.store.evm_index import FIND_EVM_BLOCKS
 from sequencer.store.index import wrap_sqlite_errors
 from sequencer.store.interface import list_header_only_heights
@@ -67,11 +68,13 @@ class BlockReader:
         self,
         directory: Path,
         index_path: Path,
+        epoch_changes: EpochChangeStore,
         update_index: Callable[[], None],
         is_consistent: Callable[[ExecutedBlock], bool],
     ) -> None:
         """Open the files. Queries first call `update_index`, so that they see every completed write."""
         self.counters: Counter[str] = Counter(records_invalid=0)
+        self.epoch_changes = epoch_changes
         self._update_index = update_index
         self._is_consistent = is_consistent
         self._verified: dict[int, tuple[Height, int]] = {}
@@ -108,7 +111,7 @@ class BlockReader:
 
         The peer can verify blocks only up to a finalization. The payload limit `max_bytes` therefore applies only once
         the result contains one. If none of the `count` blocks has one, header-only blocks that lead to the next
-        finalization are appended.
+        finalization are appended. A closing block counts as having one, and ends the result (E6).
         """
         blocks: list[FinalizedBlock] = []
         size = 0
@@ -117,6 +120,8 @@ class BlockReader:
             if size > max_bytes and any(earlier.finalization is not None for earlier in blocks):
                 break
             blocks.append(block)
+            if block.header.is_closing:
+                return tuple(blocks)
         if len(blocks) == count and all(block.finalization is None for block in blocks):
             blocks.extend(self._get_header_only_blocks(from_height, count))
         return tuple(blocks)
@@ -124,7 +129,7 @@ class BlockReader:
     def _get_header_only_blocks(self, from_height: Height, count: int) -> list[FinalizedBlock]:
         """Return header-only blocks from the end of the range to the next finalization, or [] if any is missing."""
         rows = self._query(
-            "SELECT height FROM blocks WHERE has_finalization AND height >= ? ORDER BY height LIMIT 1",
+            "SELECT height FROM blocks WHERE (has_finalization OR is_closing) AND height >= ? ORDER BY height LIMIT 1",
             from_height + count,
         )
         if not rows:
@@ -151,8 +156,15 @@ class BlockReader:
         return self._find_certificate("= ?", height)
 
     def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
-        """Return the certificate of the lowest certified height ≥ `height`."""
-        return self._find_certificate(">= ? ORDER BY height LIMIT 1", height)
+        """Return the certificate of the lowest certified height ≥ `height` in the same epoch."""
+        certificate = self._find_certificate(">= ? ORDER BY height LIMIT 1", height)
+        if certificate is None or certificate.height == height:
+            return certificate
+        rows = self._query("SELECT epoch FROM blocks WHERE height = ?", height)
+        if not rows or rows[0][0] == certificate.epoch:
+            return certificate
+        change = self.epoch_changes.get(rows[0][0])
+        return None if change is None else change.certificate
 
     def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
         """Return the certificate of the highest certified height ≤ `max_height`."""
@@ -279,10 +291,10 @@ class BlockReader:
         return [height for (height,) in rows]
 
     def get_unordered_batches(self) -> tuple[Batch, ...]:
-        """Return the batches that are in no stored block, sorted by lane, position and write order."""
+        """Return the batches that are in no stored block, sorted by epoch, lane, position and write order."""
         rows = self._query(
             "SELECT segment, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
-            "ORDER BY lane, position, segment, offset",
+            "ORDER BY epoch, lane, position, segment, offset",
             0,
         )
         frames = (self._read(FrameLocation(*row)) for row in rows)

@@ -34,7 +34,7 @@ from sequencer.store.encoding import (
     encode_frame,
     make_stored_block,
 )
-from sequencer.store.index import BlockIndex, CorruptIndexError, is_within_cut
+from sequencer.store.index import BatchSlot, BlockIndex, CorruptIndexError
 from sequencer.store.segments import (
     MAX_SEGMENT_BYTES,
     FrameLocation,
@@ -79,10 +79,11 @@ class BlockStore:
         self._append_lock = threading.Lock()
         """Guards the active segment. A thread that holds it must not wait for the index."""
         self._has_failed = False
+        self._has_unsynced_frames = False
         self._backlog: deque[_Entry] = deque()
         self._appended_bytes = self._indexed_bytes = 0
-        self._unordered: dict[Digest, tuple[int, int]] = {}
-        """The lane and position of each stored batch that a block can still include. The lane windows bound them."""
+        self._unordered: dict[Digest, BatchSlot] = {}
+        """The slot of each stored batch that a block can still include. The lane windows bound them."""
         self._max_segment_heights = max_segment_heights
         self._segment_start_height = 0
         self._top_height = 0
@@ -202,15 +203,15 @@ class BlockStore:
         """Find the intact batches that no block contains. Corrupt ones are unindexed and can be stored again."""
         self._unordered = {}
         with self.lock_index() as index, closing(SegmentReader(self.directory)) as reader:
-            for digest, lane, position, location in index.get_unordered_batches():
+            for digest, slot, location in index.get_unordered_batches():
                 if not _is_intact_batch(reader.read(location)):
                     self.counters["frames_unreadable"] += 1
                     index.clear_batch_location(digest)
                 else:
-                    self._unordered[digest] = (lane, position)
+                    self._unordered[digest] = slot
 
     def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
-        """Append the values, and make them durable if `sync` is set. `position` is the durable end of the vote log."""
+        """Append the values, and make the store durable if `sync` is set. `position` is the vote log's durable end."""
         self._append([frame for value in values for frame in self._encode(value, position)], sync=sync)
         if len(self._backlog) > MAX_BACKLOG_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_BACKLOG_BYTES:
             self.update_index()
@@ -220,13 +221,12 @@ class BlockStore:
         match value:
             case Batch(header=header):
                 if header.digest not in self._unordered:
-                    self._unordered[header.digest] = (header.lane, header.position)
+                    self._unordered[header.digest] = BatchSlot(header.epoch, header.lane, header.position)
                     yield header, encode_frame(FrameKind.BATCH, encode(value))
-            case FinalizedBlock():
+            case FinalizedBlock(header=finalized):
                 for batch in value.batches:
                     yield from self._encode(batch, position)
-                cut = value.header.cut
-                self._unordered = {key: slot for key, slot in self._unordered.items() if not is_within_cut(cut, *slot)}
+                self._unordered = {key: slot for key, slot in self._unordered.items() if slot.is_open_after(finalized)}
                 self._top_height = max(self._top_height, value.header.height)
                 stored = make_stored_block(value, position)
                 yield stored, encode_frame(FrameKind.BLOCK, encode(stored))
@@ -236,7 +236,7 @@ class BlockStore:
                 yield value, encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(value))
 
     def _append(self, frames: Sequence[tuple[_IndexedValue, bytes]], *, sync: bool) -> None:
-        if not frames:
+        if not frames and not (sync and self._has_unsynced_frames):
             return
         with self._append_lock:
             if self._has_failed:
@@ -244,6 +244,7 @@ class BlockStore:
             self._has_failed = True  # An exception leaves this set, so that no other thread retries the sync (D2).
             entries = [(value, self._writer.append(frame)) for value, frame in frames]
             self._writer.write(sync)
+            self._has_unsynced_frames = not sync
             self._appended_bytes += _count_held_bytes(entries)
             self._backlog.extend(entries)
             self._rotate()

@@ -65,6 +65,7 @@ class FrameKind(enum.IntEnum):
     EXECUTED = 34
     COMMITMENT_CERTIFICATE = 35
     EVIDENCE = 36
+    EPOCH_CHANGE = 37
     SNAPSHOT_METADATA = 48
 
 

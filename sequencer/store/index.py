@@ -17,26 +17,28 @@ import sqlite3
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 from sequencer.errors import StoreError
 from sequencer.store import evm_index, index_checksum, transaction_index
 from sequencer.store.encoding import StoredBlock, VoteLogPosition
 from sequencer.store.segments import FrameLocation
 from sequencer.types.batch import BatchHeader
+from sequencer.types.block import BlockHeader
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.primitives import Cut, Digest, Height
+from sequencer.types.primitives import Cut, Digest, Epoch, Height, Position, ValidatorIndex
 
-SCHEMA_VERSION = 6
+SCHEMA_VERSION = 7
 
 _SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE segments (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL, size INTEGER NOT NULL);
 CREATE TABLE batches (
-    digest BLOB PRIMARY KEY, lane INTEGER NOT NULL, position INTEGER NOT NULL, height INTEGER,
-    segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
-CREATE INDEX batches_by_height ON batches (height);
+    digest BLOB PRIMARY KEY, epoch INTEGER NOT NULL, lane INTEGER NOT NULL, position INTEGER NOT NULL,
+    height INTEGER, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
+CREATE INDEX batches_by_height ON batches (height, epoch);
 CREATE TABLE blocks (
-    height INTEGER PRIMARY KEY, view INTEGER NOT NULL, has_finalization INTEGER NOT NULL,
+    height INTEGER PRIMARY KEY, epoch INTEGER NOT NULL, has_finalization INTEGER NOT NULL, is_closing INTEGER NOT NULL,
     segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 CREATE TABLE executed (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
@@ -48,12 +50,12 @@ CREATE TABLE certificates (
 """
 
 _PUT_BATCH = """
-INSERT INTO batches VALUES (?, ?, ?, NULL, ?, ?, ?) ON CONFLICT (digest) DO UPDATE SET
-    lane = excluded.lane, position = excluded.position, segment = excluded.segment,
+INSERT INTO batches VALUES (?, ?, ?, ?, NULL, ?, ?, ?) ON CONFLICT (digest) DO UPDATE SET
+    epoch = excluded.epoch, lane = excluded.lane, position = excluded.position, segment = excluded.segment,
     offset = excluded.offset, length = excluded.length
 """
 _SET_BATCH_HEIGHT = """
-INSERT INTO batches VALUES (?, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
+INSERT INTO batches VALUES (?, -1, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
 """
 """Inserts a placeholder if needed, because pruning can copy a batch to a later segment than its block."""
 
@@ -72,6 +74,20 @@ _ENVIRONMENT_ERRORS = frozenset(
 """Errors that do not indicate a corrupt file, so rebuilding would not help."""
 _READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ, 8458)
 """The I/O errors that count as corruption. 8458 is SQLITE_IOERR_CORRUPTFS, which older builds do not name."""
+
+
+class BatchSlot(NamedTuple):
+    """A batch's place among the lanes, which restart in each epoch."""
+
+    epoch: Epoch
+    lane: ValidatorIndex
+    position: Position
+
+    def is_open_after(self, header: BlockHeader) -> bool:
+        """Return whether a descendant of this finalized block can still order the slot."""
+        if self.epoch != header.epoch:
+            return self.epoch > header.epoch
+        return not is_within_cut(header.cut, self.lane, self.position)
 
 
 class CorruptIndexError(StoreError):
@@ -153,15 +169,15 @@ class BlockIndex:
     def put_batch(self, header: BatchHeader, location: FrameLocation) -> None:
         """Record a batch's location. It replaces any earlier copy."""
         with wrap_sqlite_errors("write"):
-            self._db.execute(_PUT_BATCH, (header.digest, header.lane, header.position, *location))
+            self._db.execute(_PUT_BATCH, (header.digest, header.epoch, header.lane, header.position, *location))
 
     def put_block(self, block: StoredBlock, location: FrameLocation) -> None:
         """Index a block, assign its height to its batches, and delete the batches that conflict with them."""
         header = block.header
         with wrap_sqlite_errors("write"):
             self._db.execute(
-                "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?)",
-                (header.height, header.view, block.finalization is not None, *location),
+                "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)",
+                (header.height, header.epoch, block.finalization is not None, header.is_closing, *location),
             )
             self._db.executemany(_SET_BATCH_HEIGHT, [(digest, header.height) for digest in block.batches])
             # An earlier segment with one of these batches lives as long as the block, so pruning never copies them.
@@ -170,16 +186,17 @@ class BlockIndex:
                 "WHERE number IN (SELECT segment FROM batches WHERE height = :height)",
                 {"height": header.height},
             )
-            self.delete_orphan_batches(header.cut)
+            self.delete_orphan_batches(header)
             known = self.get_log_position()
             if block.position > known:
                 self._put_meta("vote_log", *block.position)
 
-    def delete_orphan_batches(self, cut: Cut) -> None:
-        """Delete unordered batches at or below the finalized lane tips in `cut`. No block can include them (O2)."""
+    def delete_orphan_batches(self, header: BlockHeader) -> None:
+        """Delete the epoch's unordered batches at or below a finalized block's cut. No block can include them (O2)."""
+        query = "SELECT digest, lane, position FROM batches WHERE height IS NULL AND epoch = ?"
         with wrap_sqlite_errors("write"):
-            unordered = self._db.execute("SELECT digest, lane, position FROM batches WHERE height IS NULL").fetchall()
-            orphans = [(digest,) for digest, lane, position in unordered if is_within_cut(cut, lane, position)]
+            unordered = self._db.execute(query, (header.epoch,)).fetchall()
+            orphans = [(digest,) for digest, lane, position in unordered if is_within_cut(header.cut, lane, position)]
             self._db.executemany("DELETE FROM batches WHERE digest = ?", orphans)
 
     def put_executed(self, block: ExecutedBlock, location: FrameLocation) -> None:
@@ -200,11 +217,11 @@ class BlockIndex:
         with wrap_sqlite_errors("read"):
             return self._db.execute("SELECT 1 FROM blocks WHERE height = ?", (height,)).fetchone() is not None
 
-    def get_unordered_batches(self) -> list[tuple[Digest, int, int, FrameLocation]]:
-        """Return the digest, lane, position and location of each batch that no stored block contains."""
+    def get_unordered_batches(self) -> list[tuple[Digest, BatchSlot, FrameLocation]]:
+        """Return the digest, slot and location of each batch that no stored block contains."""
         with wrap_sqlite_errors("read"):
             rows = self._db.execute("SELECT * FROM batches WHERE height IS NULL AND segment >= 0").fetchall()
-        return [(digest, lane, position, FrameLocation(*location)) for digest, lane, position, _, *location in rows]
+        return [(row[0], BatchSlot(*row[1:4]), FrameLocation(*row[5:])) for row in rows]
 
     def clear_batch_location(self, digest: Digest) -> None:
         """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
@@ -233,9 +250,14 @@ class BlockIndex:
     def prune(self, query_floor: Height, block_floor: Height) -> None:
         """Delete results and certificates below `query_floor`, and blocks and batches below `block_floor`.
 
-        The newest certificate is always retained.
+        The newest certificate is always retained. The batches that an epoch left unordered are deleted with the first
+        block of a later epoch, which gives their owner the whole retention period to batch the items again (E5).
         """
         with wrap_sqlite_errors("write"):
+            self._db.execute(
+                "DELETE FROM batches WHERE height IS NULL AND epoch < (SELECT MAX(epoch) FROM blocks WHERE height < ?)",
+                (block_floor,),
+            )
             for table in ("executed", "evm_blocks"):
                 self._db.execute(f"DELETE FROM {table} WHERE height < ?", (query_floor,))
             transaction_index.prune_transactions(self._db, query_floor)

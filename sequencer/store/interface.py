@@ -14,10 +14,13 @@ from typing import Protocol, TypeAlias
 from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
+    LoadEpochChanges,
     LoadSnapshot,
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistEpoch,
+    PersistEpochChange,
     PersistVote,
     RaiseAlarm,
     SaveSnapshot,
@@ -25,12 +28,14 @@ from sequencer.types.effects import (
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.events import BatchesLoaded, BlocksLoaded, EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.peer_messages import MAX_SYNC_HEADERS
 from sequencer.types.primitives import Height
 from sequencer.types.recovery import RecoveredState
 
-PersistEffect: TypeAlias = PersistVote | PersistBatch | PersistBlock | InstallSnapshot | RaiseAlarm
+PersistEffect: TypeAlias = (
+    PersistVote | PersistBatch | PersistBlock | PersistEpochChange | PersistEpoch | InstallSnapshot | RaiseAlarm
+)
 """A write that must be durable before any later effect, such as sending a vote, is performed."""
 
 StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertificate | StoreEvidence
@@ -63,11 +68,15 @@ class Store(Protocol):
         """Return up to `count` blocks, and the newest commitment certificate at or below the last one (R2).
 
         If none has a finalization certificate, the blocks at `list_header_only_heights` follow without their batches.
-        `request` is an id that is echoed in the result.
+        The blocks end at a closing block at the latest, whose proof is then attached (E6). `request` is an id that is
+        echoed in the result.
         """
 
     def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
         """Return a lane's batches from the requested tip backwards, stopping at the first missing one (L6)."""
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
         """Return the manifest of the newest certified snapshot above a height, and the range of stored blocks."""

@@ -1,7 +1,8 @@
 """The file-backed `Store`, which combines the vote log, blocks, snapshots and evidence in a node's home directory.
 
 Each group of writes is synced in the order batches, votes, blocks. A logged batch therefore always has its payload on
-disk, and a block is never stored without the validator's own vote that finalized it (I5).
+disk, and a block is never stored without the validator's own vote that finalized it (I5). No write moves across the
+start of an epoch.
 
 If the vote log is missing, corrupt or outdated, the validator cannot know what it has signed. It then starts as an
 *observer*, which follows the chain without signing (D1).
@@ -22,10 +23,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sequencer.errors import InvariantViolation, LocalError, StoreError
+from sequencer.light.follower import MAX_RECENT_EPOCHS
 from sequencer.store.block_reader import BlockReader
 from sequencer.store.block_store import BlockStore, StoredValue
 from sequencer.store.disk import Disk, wrap_os_errors
 from sequencer.store.encoding import VoteLogPosition
+from sequencer.store.epoch_changes import EpochChangeStore
 from sequencer.store.evidence_log import EvidenceLog
 from sequencer.store.index import BlockIndex
 from sequencer.store.interface import PersistEffect, StoreEffect
@@ -45,10 +48,13 @@ from sequencer.types.commitment import Commitment
 from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
+    LoadEpochChanges,
     LoadSnapshot,
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistEpoch,
+    PersistEpochChange,
     PersistVote,
     RaiseAlarm,
     SaveSnapshot,
@@ -56,14 +62,15 @@ from sequencer.types.effects import (
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.types.events import BatchesLoaded, BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.events import BatchesLoaded, BlocksLoaded, EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.primitives import Digest, Height, View
+from sequencer.types.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
+from sequencer.types.primitives import Digest, Epoch, Height, View
 from sequencer.types.recovery import FinalizedMark, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 
 MAX_LOAD_BYTES = 3 << 20
-"""A soft limit on the batch payloads that one `load_blocks` call returns."""
+"""A soft limit on the batch payloads or the proofs that are loaded for one response."""
 MIN_SEGMENT_HEIGHTS = 32
 """A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
 MIN_RETAINED_SEGMENTS = 8
@@ -72,6 +79,7 @@ DEFAULT_RETAIN_HEIGHTS = 10_000
 DEFAULT_RETAIN_BYTES = 2 << 30
 MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
+EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 ALARM_FILE = "alarm.txt"
@@ -130,8 +138,13 @@ class NodeStore:
             self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
+            self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self.reader = BlockReader(
-                self._blocks.directory, self._blocks.index_path, self._blocks.update_index, is_consistent
+                self._blocks.directory,
+                self._blocks.index_path,
+                self._epoch_changes,
+                self._blocks.update_index,
+                is_consistent,
             )
             opened.callback(self.reader.close)
             if is_validator:
@@ -166,14 +179,15 @@ class NodeStore:
             # The history up to a snapshot from peers does not connect to later blocks (R2).
             with index.transaction():
                 index.delete_below(base + 1)
-                index.delete_orphan_batches(snapshot.metadata.header.cut)
+                index.delete_orphan_batches(snapshot.metadata.header)
         top = self._drop_blocks_after_gap(index, base)
         self._blocks.check_unordered_batches()
         finalization, header = self._find_finalization()
-        if snapshot is not None and is_from_peers and (header is None or header.view < snapshot.metadata.header.view):
+        if snapshot is not None and is_from_peers and _get_rank(header) < _get_rank(snapshot.metadata.header):
             # A snapshot from peers has a commitment certificate, but no finalization certificate (R2).
             finalization, header = None, snapshot.metadata.header
-        finalized_view = 0 if header is None else header.view
+        epoch = 0 if self._vote_log is None else self._vote_log.mark.epoch
+        finalized_view = header.view if header is not None and header.epoch == epoch else 0
         return RecoveredState(
             snapshot=None if snapshot is None else snapshot.state,
             snapshot_header=None if snapshot is None else snapshot.metadata.header,
@@ -189,6 +203,8 @@ class NodeStore:
             evidence=self._evidence.stored,
             get_admitted_items=self.reader.get_admitted_items,
             alarm=self._read_alarm(),
+            epoch_changes=self._epoch_changes.get_newest(MAX_RECENT_EPOCHS),
+            vote_log_epoch=epoch,
         )
 
     def _read_alarm(self) -> str | None:
@@ -218,7 +234,7 @@ class NodeStore:
                 found = (stored.finalization, stored.header)
                 break
         mark = None if self._vote_log is None else self._vote_log.mark
-        if mark is not None and mark.view > (0 if found[0] is None else found[0].view):
+        if mark is not None and _get_rank(mark.header) > _get_rank(found[1]):
             return mark.finalization, mark.header
         return found
 
@@ -242,15 +258,25 @@ class NodeStore:
             if self._has_failed:
                 raise StoreError("the store stopped after an earlier failure", check="store.stopped")
             self._has_failed = True  # Any exception leaves this set.
-            if votes := [effect for effect in effects if isinstance(effect, PersistVote)]:
-                self._write([effect for effect in effects if isinstance(effect, PersistBatch)])
-                self._write_votes(votes)
-                effects = [effect for effect in effects if not isinstance(effect, (PersistBatch, PersistVote))]
-            self._write(effects)
+            start = 0
+            for end, effect in enumerate(effects, 1):
+                if isinstance(effect, PersistEpoch):
+                    self._write_group(effects[start:end])
+                    start = end
+                    if self._vote_log is not None:
+                        self._vote_log.start_epoch(effect.epoch)
+            self._write_group(effects[start:])
             if self._vote_log is not None and self._newest_mark is not None:
                 self._vote_log.rotate_if_full(self._newest_mark)
             self._evidence.flush()
             self._has_failed = False
+
+    def _write_group(self, effects: Sequence[StoreEffect]) -> None:
+        if votes := [effect for effect in effects if isinstance(effect, PersistVote)]:
+            self._write([effect for effect in effects if isinstance(effect, PersistBatch)])
+            self._write_votes(votes)
+            effects = [effect for effect in effects if not isinstance(effect, (PersistBatch, PersistVote))]
+        self._write(effects)
 
     def _write_votes(self, effects: Sequence[PersistVote]) -> None:
         if self._vote_log is None:
@@ -284,9 +310,10 @@ class NodeStore:
                     values.append(manifest.chain.certificate)
         position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
         self._blocks.write(values, position, sync=any(isinstance(effect, PersistEffect) for effect in effects))
-        # A snapshot from peers is saved only after its certificate is durable (R2).
         for effect in effects:
-            if isinstance(effect, InstallSnapshot):
+            if isinstance(effect, PersistEpochChange):
+                self._epoch_changes.save(effect.change)
+            elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
                 self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
 
     def _update_mark(self, block: FinalizedBlock) -> None:
@@ -327,7 +354,15 @@ class NodeStore:
         """Return blocks from `from_height`, and the newest commitment certificate at or below the last one."""
         blocks = self.reader.get_blocks(from_height, count, MAX_LOAD_BYTES)
         until = blocks[-1].header.height if blocks else 0
-        return BlocksLoaded(request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights())
+        change = self._epoch_changes.get(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
+        return BlocksLoaded(
+            request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights(), change
+        )
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+        changes = self._epoch_changes.get_range(effect.first, MAX_EPOCH_CHANGES_PER_RESPONSE, MAX_LOAD_BYTES)
+        return EpochChangesLoaded(effect.request, changes)
 
     def _get_stored_heights(self) -> tuple[Height, Height]:
         """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
@@ -359,7 +394,7 @@ class NodeStore:
     def get_statistics(self) -> StoreStatistics:
         """Return the current metrics. Any thread may call this."""
         counters: Counter[str] = self._blocks.counters + self._snapshots.counters + self._evidence.counters
-        counters += self.reader.counters
+        counters += self.reader.counters + self._epoch_changes.counters
         return StoreStatistics(
             self._disk.sync_count,
             None if self._vote_log is None else self._vote_log.position,
@@ -395,6 +430,11 @@ def lock_home(home: Path) -> int:
         os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
         opened.pop_all()
     return descriptor
+
+
+def _get_rank(header: BlockHeader | None) -> tuple[Epoch, View]:
+    """Return a key that orders finalized blocks, given that views restart in each epoch."""
+    return (0, 0) if header is None else (header.epoch, header.view)
 
 
 def _is_own_finalization(certificate: Certificate | None, digest: Digest) -> bool:

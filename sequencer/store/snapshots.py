@@ -232,7 +232,9 @@ def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height
     # An oversized snapshot can only be used locally.
     if metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS:
         return None
-    if certificate is None or certificate.height - height >= MAX_CHAIN_LENGTH:
+    if certificate is None or certificate.epoch != metadata.header.epoch:
+        return None
+    if certificate.height - height >= MAX_CHAIN_LENGTH:
         return None
     blocks = [reader.get_executed(above) for above in range(height + 1, certificate.height + 1)]
     commitments = tuple(block.commitment for block in blocks if block is not None)

@@ -4,7 +4,8 @@
 rejects a record that conflicts with an earlier one.
 
 The log is a numbered file, or *segment*, that starts with a *mark*: the latest finalized block when it was created. A
-full segment is atomically replaced by one with a newer mark and only the records that are still needed.
+full segment is atomically replaced by one with a newer mark and only the records that are still needed. A
+segment belongs to the epoch of its mark, and each epoch starts with a new one.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
 Corruption anywhere else makes the log unusable. A lane is one validator's hash chain of batches. A HAVE announces the
@@ -17,6 +18,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import DecodeError, InvariantViolation, StoreError
 from sequencer.store.disk import AppendFile, Disk, remove_file, try_read, wrap_os_errors
 from sequencer.store.encoding import (
@@ -35,7 +37,7 @@ from sequencer.store.encoding import (
     scan_frames,
 )
 from sequencer.types.block import BlockHeader
-from sequencer.types.primitives import Digest
+from sequencer.types.primitives import Digest, Epoch
 from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord, split_have_number
 from sequencer.types.vote import Certificate, VoteKind
 
@@ -118,8 +120,12 @@ class VoteLog:
         """Buffer a record, its block's header and its justifying certificates until `sync`. Duplicates are skipped.
 
         Raises:
-            InvariantViolation: The record conflicts with an earlier one, or its view is at or below the mark.
+            InvariantViolation: The record conflicts with an earlier one, belongs to another epoch, or its view is at or
+                below the mark.
         """
+        if record.epoch != self.mark.epoch and record.kind is not RecordKind.ROLLBACK:
+            message = f"{record.kind.name} is of epoch {record.epoch}, but the log is of epoch {self.mark.epoch}"
+            raise InvariantViolation(message, check="vote_log.epoch")
         if record.kind in VIEW_KINDS and record.number <= self.mark.view:
             message = f"{record.kind.name} in view {record.number} is not above the finalized view {self.mark.view}"
             raise InvariantViolation(message, check="vote_log.finalized_view")
@@ -153,11 +159,27 @@ class VoteLog:
 
     def rotate_if_full(self, mark: FinalizedMark) -> None:
         """Replace a full segment with one that starts at `mark`, provided that the mark is newer and all is synced."""
-        if self._appended_count < MAX_SEGMENT_RECORDS or self._buffer or mark.view <= self.mark.view:
+        is_newer = mark.epoch == self.mark.epoch and mark.view > self.mark.view
+        if self._appended_count < MAX_SEGMENT_RECORDS or self._buffer or not is_newer:
             return
         carried = select_live_records(self._records.values(), mark)
         headers = [header for header in self._headers.values() if header.view >= mark.view]
         certificates = [certificate for certificate in self._certificates.values() if certificate.view >= mark.view]
+        self._replace_segment(mark, carried, headers, certificates)
+
+    def start_epoch(self, epoch: Epoch) -> None:
+        """Start the segment of a later epoch, which keeps only the records of a rollback (D3, E5)."""
+        if epoch > self.mark.epoch:
+            rollbacks = [record for record in self._records.values() if record.kind is RecordKind.ROLLBACK]
+            self._replace_segment(FinalizedMark(epoch, 0, 0, ZERO_DIGEST, None), rollbacks, (), ())
+
+    def _replace_segment(
+        self,
+        mark: FinalizedMark,
+        carried: Sequence[VoteRecord],
+        headers: Sequence[BlockHeader],
+        certificates: Sequence[Certificate],
+    ) -> None:
         number = self.position.segment + 1
         data = encode_segment(mark, carried, headers, certificates)
         self._disk.replace(get_segment_path(self._directory, number), data)

@@ -15,8 +15,24 @@ from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.effects import Effect, LoadBatches, LoadSnapshot, LoadSnapshotChunk, SaveSnapshot, Send
-from sequencer.types.events import BatchesLoaded, BlocksLoaded, Event, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.effects import (
+    Effect,
+    LoadBatches,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    SaveSnapshot,
+    Send,
+)
+from sequencer.types.epoch_change import Membership
+from sequencer.types.events import (
+    BatchesLoaded,
+    BlocksLoaded,
+    EpochChangesLoaded,
+    Event,
+    SnapshotChunkLoaded,
+    SnapshotLoaded,
+)
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import ItemRules
@@ -85,6 +101,9 @@ class GatedStore:
     def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
         return BatchesLoaded(effect.request, self.batches)
 
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        return EpochChangesLoaded(effect.request, ())
+
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
         return SnapshotLoaded(effect.request, 1, len(self.blocks), None)
 
@@ -131,6 +150,9 @@ class RecordingSink:
 
     def ban(self, peer: ValidatorIndex, reason: str) -> None:
         self.lines.append(f"ban {peer}")
+
+    def update_membership(self, membership: Membership) -> None:
+        self.lines.append(f"membership {membership.committee.epoch}")
 
     def publish(self, items: Sequence[bytes]) -> None:
         self.lines.append(f"publish {len(items)}")

@@ -12,8 +12,10 @@ from trio.testing import MockClock
 
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.health import HealthMonitor
+from sequencer.types.epoch_change import Membership
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
+MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
 HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
 HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
     ("alarm", "observer_reason", "executor", "sync_state", "clock_skew_ms")
@@ -41,6 +43,7 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"is_halted": True}, {"certificates_lagging"}),
         ({"certified_height": 2}, {"certificates_lagging"}),
         ({"finalized_height": 25}, {"execution_lagging"}),
+        ({"peers": (1, 7)}, {"no_quorum"}),  # Validator 7 is not in the current committee.
         ({"finalized_height": 60}, {"execution_lagging", "catching_up"}),
         (dict.fromkeys(HEIGHTS, 2), {"stalled"}),
     ],
@@ -49,7 +52,7 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
     nursery: trio.Nursery, autojump_clock: MockClock, fault: dict[str, object], expected: set[str]
 ) -> None:
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
-    monitor = HealthMonitor(GENESIS, 0, 10, lambda: (state, state.executed_height), log := Mock())
+    monitor = HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, state.executed_height), log := Mock())
     nursery.start_soon(monitor.run)
 
     async def advance(heights: range, overrides: dict[str, object]) -> set[str]:
@@ -69,7 +72,7 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
 async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     """After all clocks are set back, an idle chain has almost no checkpoints (E2)."""
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
-    monitor = HealthMonitor(GENESIS, 0, 10, lambda: (state, state.finalized_height), Mock())
+    monitor = HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, state.finalized_height), Mock())
     nursery.start_soon(monitor.run)
     for _ in range(30):
         state.finalized_height += 1
@@ -79,7 +82,7 @@ async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery
 
 async def test_clock_skew_is_logged_once_per_episode(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
-    nursery.start_soon(HealthMonitor(GENESIS, 0, 10, lambda: (state, 0), log := Mock()).run)
+    nursery.start_soon(HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, 0), log := Mock()).run)
     for skew_ms in (40, 30_000, None, 30_001, 40, -5_000):
         state.clock_skew_ms = skew_ms
         await trio.sleep(1)

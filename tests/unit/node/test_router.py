@@ -183,15 +183,20 @@ async def test_ban_is_logged_once_and_drops_queued_messages(nursery: trio.Nurser
     nursery.cancel_scope.cancel()
 
 
-async def test_second_hello_is_dropped_without_a_ban(nursery: trio.Nursery, genesis: Genesis) -> None:
-    """An honest peer that was suspended during a reconnection sends two."""
+async def test_excess_hellos_are_dropped_without_a_ban(nursery: trio.Nursery, genesis: Genesis) -> None:
+    """An honest peer sends one in each epoch, and one for each reconnection that it missed while suspended."""
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     hello = encode_message(Hello(2, bytes(32), 0, 8, 0, 0, bytes(32), (), (), Have((), ())))
-    harness.other.send("val0", "votes", hello)
-    harness.other.send("val0", "votes", hello)
-    await wait_until(lambda: harness.router.counters["hellos_repeated"] == 1)
-    assert (harness.router.counters["votes_received"], harness.router.counters["peers_banned"]) == (1, 0)
+    for _ in range(100):
+        harness.other.send("val0", "votes", hello)
+    counters = harness.router.counters
+    await wait_until(lambda: counters["hellos_repeated"] + counters["votes_received"] == 100)
+    assert (counters["votes_received"] >= 2, counters["hellos_repeated"] > 0, counters["peers_banned"]) == (
+        True,
+        True,
+        0,
+    )
     nursery.cancel_scope.cancel()
 
 
