@@ -270,13 +270,15 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
 
     def get_committee(self, epoch: Epoch) -> Committee:
-        """Return the committee of epoch 0. `CommitteeFollower` knows the later ones.
+        """Return the committee of epoch 0 or 1, which the genesis fixes (E1). A light client knows the later ones.
 
         Raises:
-            UnknownEpochError: The epoch is not 0.
+            UnknownEpochError: The epoch is later.
         """
-        if epoch != self.committee.epoch:
-            message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epoch 0"
+        if epoch == 1:
+            return make_committee(self.chain_id, 1, self.committee.validators)
+        if epoch != 0:
+            message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epochs 0 and 1"
             raise UnknownEpochError(message, check="epoch")
         return self.committee
 
