@@ -49,9 +49,14 @@ class L1Vote(WireStruct, frozen=True):
     signature: L1Signature
 
 
+def encode_l1_committee(validators: Sequence[Validator]) -> list[bytes]:
+    """Return a committee as the contract takes it: one 32-byte word `address ‖ uint96 power` for each validator."""
+    return [each.l1_address + each.power.to_bytes(12) for each in validators]
+
+
 def compute_l1_committee_hash(validators: Sequence[Validator]) -> Digest:
-    """Return the hash by which the contract knows a committee: one 32-byte word `address ‖ uint96 power` each."""
-    return keccak(b"".join(each.l1_address + each.power.to_bytes(12) for each in validators))
+    """Return the hash by which the contract knows a committee."""
+    return keccak(b"".join(encode_l1_committee(validators)))
 
 
 def encode_l1_checkpoint(

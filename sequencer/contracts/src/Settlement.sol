@@ -51,9 +51,8 @@ contract Settlement {
 
     /// @notice The size limit of a forced item.
     uint256 public constant MAX_ITEM_BYTES = 4096;
-    /// @notice A deposit is one unit of load. A forced item is one unit, plus one for each full UNIT_BYTES.
-    uint256 public constant UNIT_BYTES = 512;
-    /// @notice The load that the network is assumed to consume per second. Fees rise while more arrives.
+    /// @notice The load that the network is assumed to consume per second. Fees rise while more arrives. A deposit is
+    /// one unit of load.
     uint256 public constant UNITS_PER_SECOND = 4;
     /// @notice The price of a unit doubles with every DOUBLING_UNITS of backlog.
     uint256 public constant DOUBLING_UNITS = 256;
@@ -64,6 +63,8 @@ contract Settlement {
     uint64 public anchoredEpochs;
     /// @notice The height of the latest checkpoint.
     uint64 public anchoredHeight;
+    /// @notice The number of entries in the inbox.
+    uint56 public inboxCount;
     /// @notice The number of inbox entries that the latest checkpoint covers.
     uint64 public consumedCount;
     /// @notice Whether the contract has been frozen, which is permanent.
@@ -71,8 +72,9 @@ contract Settlement {
 
     /// @notice The hash of the committee that must sign the next checkpoint.
     bytes32 public committeeHash;
-    /// @notice The root of the ether sum tree of the latest checkpoint.
-    bytes32 public etherRoot;
+    /// @notice The hash of the root and the total of the latest checkpoint's ether sum tree.
+    /// @dev Unlike the root of an empty tree it is never zero, so that no checkpoint pays for filling an empty slot.
+    bytes32 public treeHash;
 
     // These two are not immutables, so that every deployment has exactly the code of the published artifact.
     /// @notice The seconds for which an entry must remain uncovered before anyone can freeze the contract.
@@ -87,7 +89,7 @@ contract Settlement {
     /// @notice The gwei paid so far for a claim id and a payee.
     mapping(bytes32 id => mapping(address payee => uint128)) public paid;
     /// @dev Element n describes the first n entries, so element 0 is the empty inbox.
-    Prefix[] private prefixes;
+    mapping(uint64 count => Prefix) private prefixes;
 
     /// @notice An entry was appended to the inbox. `inboxHash` is the hash chain including it.
     event InboxEntry(uint64 indexed index, bytes entry, bytes32 inboxHash);
@@ -136,7 +138,7 @@ contract Settlement {
         committeeHash = genesisCommitteeHash;
         freezeDelay = freezeDelay_;
         deploymentBlock = uint64(block.number);
-        prefixes.push();
+        treeHash = _hashTree(0, 0);
     }
 
     /// @notice Send ether to an account on a rollup (B5). If the destination is invalid, the caller can withdraw it.
@@ -144,7 +146,7 @@ contract Settlement {
     /// @param recipient The account's address. An Ethereum address is padded with zeros on the left.
     /// @param amount In gwei. The sum of all deposits ever made must fit in 64 bits.
     function deposit(uint32 rollup, bytes32 recipient, uint64 amount) external payable whileLive {
-        require(amount != 0 && amount <= type(uint64).max - prefixes[inboxCount()].deposited, InvalidAmount());
+        require(amount != 0 && amount <= type(uint64).max - prefixes[inboxCount].deposited, InvalidAmount());
         uint256 cost = uint256(amount) * 1 gwei + depositFee();
         _addLoad(1);
         _append(abi.encodePacked(DEPOSIT_ENTRY, msg.sender, rollup, recipient, amount), amount);
@@ -173,7 +175,7 @@ contract Settlement {
     ) external whileLive {
         require(checkpoint.epoch == anchoredEpochs, WrongEpoch(anchoredEpochs));
         require(checkpoint.height > anchoredHeight && checkpoint.inboxCount >= consumedCount, StaleCheckpoint());
-        require(checkpoint.inboxCount <= inboxCount(), WrongInbox());
+        require(checkpoint.inboxCount <= inboxCount, WrongInbox());
         require(checkpoint.inboxHash == prefixes[checkpoint.inboxCount].hash, WrongInbox());
         require(checkpoint.etherTotal == prefixes[checkpoint.inboxCount].deposited, WrongTotal());
         require(keccak256(abi.encodePacked(committee)) == committeeHash, WrongCommittee());
@@ -183,7 +185,7 @@ contract Settlement {
         anchoredHeight = checkpoint.height;
         consumedCount = checkpoint.inboxCount;
         committeeHash = checkpoint.nextCommitteeHash;
-        etherRoot = checkpoint.etherRoot;
+        treeHash = _hashTree(checkpoint.etherRoot, checkpoint.etherTotal);
         emit CheckpointAccepted(checkpoint.epoch, checkpoint.height, checkpoint.commitment);
         // No checkpoint covers its own entry, so a network that stops can always be frozen.
         _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0);
@@ -210,7 +212,7 @@ contract Settlement {
     /// @notice After the freeze, return a deposit that the last checkpoint does not cover to its sender (B10).
     /// @param entry The bytes of the `InboxEntry` event with this index.
     function refund(uint64 index, bytes calldata entry) external whenFrozen {
-        require(index >= consumedCount && index < inboxCount(), NotRefundable());
+        require(index >= consumedCount && index < inboxCount, NotRefundable());
         Prefix storage previous = prefixes[index];
         Prefix storage prefix = prefixes[index + 1];
         require(prefix.hash == _link(previous.hash, entry) && uint8(entry[0]) == DEPOSIT_ENTRY, NotRefundable());
@@ -222,12 +224,8 @@ contract Settlement {
         _send(sender, uint256(amount) * 1 gwei);
     }
 
-    /// @notice The number of entries in the inbox.
-    function inboxCount() public view returns (uint64) {
-        return uint64(prefixes.length - 1);
-    }
-
-    /// @notice The hash chain over the first `count` entries, and the gwei that they deposited.
+    /// @notice The hash chain over the first `count` entries, and the gwei that they deposited. Both are zero if
+    /// the inbox has fewer entries.
     function inboxAt(uint64 count) external view returns (bytes32 inboxHash, uint64 deposited) {
         return (prefixes[count].hash, prefixes[count].deposited);
     }
@@ -240,7 +238,7 @@ contract Settlement {
     /// @notice The timestamp from which `freeze` succeeds, unless a checkpoint covers the oldest waiting entry first.
     /// It is the largest uint256 while no entry waits.
     function freezableAt() public view returns (uint256) {
-        if (consumedCount == inboxCount()) return type(uint256).max;
+        if (consumedCount == inboxCount) return type(uint256).max;
         return uint256(prefixes[consumedCount + 1].time) + freezeDelay;
     }
 
@@ -254,8 +252,9 @@ contract Settlement {
         return _countUnits(itemBytes) * _getPrice();
     }
 
+    /// @dev A unit is at least 1/64 of a segment, which holds 64 entries, 16 forced items or 48 KiB (B4).
     function _countUnits(uint256 itemBytes) private pure returns (uint256) {
-        return 1 + itemBytes / UNIT_BYTES;
+        return 4 + itemBytes / 1024;
     }
 
     /// @dev An exponential price, as in EIP-7002, bounds the backlog. A fixed quota would let an attacker lock others
@@ -276,9 +275,9 @@ contract Settlement {
     }
 
     function _append(bytes memory entry, uint64 amount) private {
-        uint64 index = inboxCount();
+        uint64 index = inboxCount++;
         bytes32 hash = _link(prefixes[index].hash, entry);
-        prefixes.push(Prefix(hash, prefixes[index].deposited + amount, uint64(block.timestamp), false));
+        prefixes[index + 1] = Prefix(hash, prefixes[index].deposited + amount, uint64(block.timestamp), false);
         emit InboxEntry(index, entry, hash);
     }
 
@@ -323,18 +322,21 @@ contract Settlement {
                 : _hashNode(digest, sum, sibling.digest, sibling.sum);
             sum += sibling.sum;
         }
-        uint64 etherTotal = prefixes[consumedCount].deposited;
-        require(digest == etherRoot && sum == etherTotal, InvalidProof());
+        require(_hashTree(digest, sum) == treeHash, InvalidProof());
 
         uint128 paidBefore = paid[claim.id][claim.payee];
         require(claim.amount > paidBefore, AlreadyPaid());
         uint128 due = claim.amount - paidBefore;
         // Even a false root cannot reach the deposits that wait in the inbox.
-        require(totalPaid + due <= etherTotal, Insolvent());
+        require(totalPaid + due <= sum, Insolvent());
         paid[claim.id][claim.payee] = claim.amount;
         totalPaid += uint64(due);
         emit ClaimPaid(claim.id, claim.payee, due);
         _send(claim.payee, uint256(due) * 1 gwei);
+    }
+
+    function _hashTree(bytes32 root, uint128 total) private pure returns (bytes32) {
+        return keccak256(abi.encode(root, total));
     }
 
     function _hashNode(bytes32 left, uint128 leftSum, bytes32 right, uint128 rightSum) private pure returns (bytes32) {

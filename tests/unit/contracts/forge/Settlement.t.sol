@@ -269,14 +269,14 @@ contract SettlementTest {
         vm.expectPartialRevert(Settlement.InvalidItemSize.selector);
         settlement.force{value: 1 ether}(new bytes(4097));
         vm.expectPartialRevert(Settlement.InsufficientValue.selector);
-        settlement.force{value: 90_000 gwei - 1}(new bytes(4096));
-        settlement.force{value: 90_000 gwei}(new bytes(4096));
+        settlement.force{value: 80_000 gwei - 1}(new bytes(4096));
+        settlement.force{value: 80_000 gwei}(new bytes(4096));
         (, uint64 deposited) = settlement.inboxAt(2);
         vm.assertEq(deposited, 100);
     }
 
     function test_B9_flooding_doubles_the_price_until_the_backlog_drains() public {
-        bytes memory item = new bytes(3584);
+        bytes memory item = new bytes(4096);
         for (uint256 i = 0; i < 96; i++) {
             vm.assertEq(settlement.forceFee(item.length), 80_000 gwei << (i / 32));
             settlement.force{value: settlement.forceFee(item.length)}(item);
@@ -309,7 +309,7 @@ contract SettlementTest {
 
     function test_B9_checkpoints_that_ignore_an_entry_do_not_delay_the_freeze() public {
         _post(_next());
-        settlement.force{value: 10_000 gwei}("censored");
+        settlement.force{value: 40_000 gwei}("censored");
         for (uint256 day = 1; day <= 7; day++) {
             vm.warp(START + day * 1 days);
             _post(_covering(2));
@@ -323,7 +323,7 @@ contract SettlementTest {
         vm.expectPartialRevert(Settlement.Frozen.selector);
         settlement.deposit{value: 1 gwei}(1, "recipient", 1);
         vm.expectPartialRevert(Settlement.Frozen.selector);
-        settlement.force{value: 10_000 gwei}("item");
+        settlement.force{value: 40_000 gwei}("item");
         vm.expectPartialRevert(Settlement.Frozen.selector);
         settlement.freeze();
     }

@@ -1,0 +1,111 @@
+"""Post the checkpoints of a network to its settlement contract (B2).
+
+Anyone can run a relayer, and it needs no trust, because the contract verifies what it posts. It keeps no state: each
+step asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations and
+competing relayers in the same way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple, NoReturn, TypeAlias
+
+import anyio
+
+from sequencer.errors import SequencerError
+from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.l1 import L1Error, L1Receipt
+from sequencer.sdk.errors import ResponseError
+from sequencer.types.committee import Validator
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.primitives import Epoch, Height
+
+MAX_FEE_INCREASES = 8
+"""The relayer offers at most 1.25^8, or about six times, the usual fees."""
+
+EpochChangeSource: TypeAlias = Callable[[Epoch], Awaitable[EpochChange | None]]
+"""Returns the proof that an epoch has ended, or None while it lasts."""
+
+
+class PostedCheckpoint(NamedTuple):
+    """A checkpoint that the contract accepted from this relayer."""
+
+    epoch: Epoch
+    height: Height
+    receipt: L1Receipt
+
+
+class Relayer:
+    """Posts checkpoints in order. Its key should send no other transactions, because it replaces pending ones."""
+
+    def __init__(
+        self,
+        contract: SettlementContract,
+        key: bytes,
+        genesis_validators: Sequence[Validator],
+        source: EpochChangeSource,
+        *,
+        replace_seconds: float = 60.0,
+    ) -> None:
+        """A transaction that is not mined within `replace_seconds` is sent again with higher fees."""
+        self._contract = contract
+        self._key = key
+        self._genesis_validators = genesis_validators
+        self._source = source
+        self._replace_seconds = replace_seconds
+        self._attempt = 0
+
+    async def step(self) -> PostedCheckpoint | None:
+        """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post.
+
+        Raises:
+            SequencerError: A node or the L1 failed, or the contract refused. Calling again is always safe.
+        """
+        epoch = await self._contract.read("anchoredEpochs()(uint64)")
+        if (change := await self._source(epoch)) is None:
+            return None
+        validators = self._genesis_validators
+        if epoch > 0:
+            if (previous := await self._source(epoch - 1)) is None:
+                return None
+            validators = previous.next_validators
+        try:
+            sent = await self._contract.send_checkpoint(self._key, change, validators, attempt=self._attempt)
+            receipt = await self._contract.l1.wait(sent, self._replace_seconds)
+        except (L1Error, ResponseError) as error:
+            if _is_pending(error):
+                self._attempt = min(self._attempt + 1, MAX_FEE_INCREASES)
+            elif await self._contract.read("anchoredEpochs()(uint64)") != epoch:
+                self._attempt = 0
+                return None  # Another relayer came first, or the L1 has reorganized.
+            raise
+        self._attempt = 0
+        return PostedCheckpoint(epoch, change.commitment.height, receipt)
+
+    async def run(self, report: Callable[[PostedCheckpoint | SequencerError], object], poll_seconds: float) -> NoReturn:
+        """Run until cancelled. `report` receives each posted checkpoint, and each error that differs from the last.
+
+        Raises:
+            L1Error: The contract is frozen.
+        """
+        last_error = ""
+        while True:
+            try:
+                posted, last_error = await self.step(), ""
+            except SequencerError as error:
+                if isinstance(error, L1Error) and error.reason == "Frozen":
+                    raise
+                if str(error) != last_error:
+                    report(error)
+                posted, last_error = None, str(error)
+            if posted is not None:
+                report(posted)
+            else:
+                await anyio.sleep(poll_seconds)
+
+
+def _is_pending(error: L1Error | ResponseError) -> bool:
+    """Return whether an earlier transaction holds the nonce. Clients word this differently, but share no error code."""
+    if isinstance(error, L1Error):
+        return error.reason == "not_mined"
+    return any(word in error.message.lower() for word in ("underpriced", "already", "replacement"))

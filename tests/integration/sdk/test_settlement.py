@@ -1,0 +1,216 @@
+"""The contract's binding and the relayer against a real anvil. The network's side comes from the node's encoders."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass, field
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.devnet.anvil import Anvil, run_l1_anvil
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.errors import SequencerError, VerificationError
+from sequencer.ethereum.hashing import keccak
+from sequencer.ethereum.signatures import sign_digest
+from sequencer.ethereum.transaction import get_address
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
+from sequencer.sdk.bridge.l1 import L1Client, L1Error
+from sequencer.sdk.bridge.relayer import PostedCheckpoint, Relayer
+from sequencer.sdk.errors import UnreachableError
+from sequencer.types.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
+from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.committee import Validator
+from sequencer.types.epoch_change import EpochChange, L1Certificate
+from sequencer.types.inbox import (
+    MAX_FORCED_ITEM_BYTES,
+    WEI_PER_GWEI,
+    AcceptedCheckpoint,
+    Deposit,
+    ForcedItem,
+    Freeze,
+    extend_inbox_hash,
+)
+from sequencer.types.l1 import BridgeState, encode_l1_checkpoint
+from sequencer.types.signing import encode_signers
+from tests.support.tools import TOOL_PATH, needs_foundry
+
+pytestmark = needs_foundry
+
+KEY, RIVAL_KEY = derive_key(0), derive_key(1)
+SENDER = get_address(KEY)
+EMPTY = BridgeState(ZERO_DIGEST, 0, 0, ZERO_DIGEST)
+MAX_CHECKPOINT_GAS = 150_000
+
+
+def make_keys(epoch: int) -> list[bytes]:
+    return [keccak(bytes((epoch, index))) for index in range(4)]
+
+
+def make_validators(epoch: int) -> tuple[Validator, ...]:
+    """Return a committee in which every key is new, and in which the last three members are a quorum."""
+    members = enumerate(make_keys(epoch), 2)
+    return tuple(Validator("", bytes(32), power, l1_address=get_address(key)) for power, key in members)
+
+
+@dataclass
+class Network:
+    """Signs checkpoints for a contract."""
+
+    contract: SettlementContract
+    changes: list[EpochChange] = field(default_factory=list)
+
+    def end_epoch(self, bridge: BridgeState = EMPTY, signers: tuple[int, ...] = (1, 2, 3)) -> EpochChange:
+        epoch, digest = len(self.changes), keccak(b"")
+        commitment = Commitment(digest, epoch, 10 * epoch + 10, digest, 0, *[digest] * 8)
+        following = make_validators(epoch + 1)
+        signed = keccak(encode_l1_checkpoint(self.contract.config, commitment, bridge, following))
+        signatures = tuple(sign_digest(make_keys(epoch)[index], signed) for index in signers)
+        l1_certificate = L1Certificate(bridge, encode_signers(signers), signatures)
+        unchecked = CommitmentCertificate(epoch, commitment.height, commitment.digest, b"", ())
+        self.changes.append(EpochChange(commitment, unchecked, following, l1_certificate))
+        return self.changes[-1]
+
+    async def get_epoch_change(self, epoch: int) -> EpochChange | None:
+        return self.changes[epoch] if epoch < len(self.changes) else None
+
+    def make_relayer(self, key: bytes = KEY, replace_seconds: float = 60) -> Relayer:
+        return Relayer(self.contract, key, make_validators(0), self.get_epoch_change, replace_seconds=replace_seconds)
+
+    async def count_anchored(self) -> int:
+        return (await self.contract.get_status()).anchored_epochs
+
+    async def call(self, method: str, *parameters: object) -> None:
+        await self.contract.l1.call(method, list(parameters))
+
+
+@pytest.fixture(scope="module")
+def anvil() -> Iterator[Anvil]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", TOOL_PATH)
+        with run_l1_anvil() as running:
+            yield running
+
+
+@pytest.fixture
+async def network(anvil: Anvil) -> AsyncIterator[Network]:
+    async with L1Client(anvil.url) as l1:
+        await l1.call("evm_setIntervalMining", [0])
+        await l1.call("evm_setAutomine", [True])
+        yield Network(await SettlementContract.deploy(l1, KEY, make_validators(0)))
+
+
+async def test_B3_B6_B10_contract_agrees_with_the_node_on_every_format(network: Network) -> None:
+    contract, item = network.contract, b"\xff" * MAX_FORCED_ITEM_BYTES
+    first, forced = await contract.deposit(KEY, 7, SENDER, 600), await contract.force(KEY, item)
+    assert (first, forced) == ((0, Deposit(SENDER, 7, bytes(12) + SENDER, 600)), (1, ForcedItem(SENDER, item)))
+    entries = [first.entry.to_bytes(), forced.entry.to_bytes()]
+
+    kinds = (ClaimKind.WITHDRAWAL, ClaimKind.BALANCE, ClaimKind.REMAINDER)
+    a, b, c = (Claim(kind, keccak(bytes(n)), keccak(bytes(n))[:20], 100 * n) for n, kind in enumerate(kinds, 1))
+    root = join_nodes(join_nodes(a.node, b.node), c.node)
+    change = network.end_epoch(BridgeState(*root, 2, extend_inbox_hash(ZERO_DIGEST, entries)), signers=(0, 1, 2, 3))
+    # The first root, a new committee and four signatures make this the most expensive checkpoint of four validators.
+    gas = (await contract.post_checkpoint(KEY, change, make_validators(0))).gas_used
+    assert gas <= MAX_CHECKPOINT_GAS
+
+    await contract.withdraw(RIVAL_KEY, ClaimProof(a, (Sibling(*b.node, False), Sibling(*c.node, False))))
+    late = await contract.deposit(KEY, 7, SENDER, 50)
+    with pytest.raises(L1Error) as refusal:
+        await contract.freeze(KEY)
+    assert refusal.value.reason == "FreezeTooEarly"
+    await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS)
+    await network.call("evm_mine")
+    await contract.freeze(KEY)
+    await contract.exit(KEY, ClaimProof(b, (Sibling(*a.node, True), Sibling(*c.node, False))))
+    assert [await contract.get_unpaid(claim) for claim in (a, b, c)] == [0, 0, 300]
+    assert [await contract.l1.get_balance(claim.payee) // WEI_PER_GWEI for claim in (a, b, c)] == [100, 200, 0]
+    assert await contract.list_refundable(SENDER) == [late]
+    await contract.refund(RIVAL_KEY, late)
+    assert await contract.list_refundable(SENDER) == []
+
+    entries += [each.to_bytes() for each in (AcceptedCheckpoint(0, 10), late.entry, Freeze())]
+    assert await contract.read("inboxAt(uint64)(bytes32,uint64)", 5) == (extend_inbox_hash(ZERO_DIGEST, entries), 650)
+    assert (await contract.get_status())[2:] == (1, 10, 5, 2, 650, 300, True, None)
+
+
+async def test_connect_refuses_another_chain_and_other_code(network: Network) -> None:
+    l1, config = network.contract.l1, network.contract.config
+    await SettlementContract.connect(l1, config)
+    for check, wrong in (
+        ("l1.chain_id", replace(config, chain_id=1)),
+        ("l1.contract", replace(config, contract=SENDER)),
+    ):
+        with pytest.raises(VerificationError) as refusal:
+            await SettlementContract.connect(l1, wrong)
+        assert refusal.value.check == check
+
+
+async def test_relayer_posts_in_order_and_again_after_a_reorganization(network: Network) -> None:
+    relayer = network.make_relayer()
+    assert await relayer.step() is None
+    for _ in range(3):
+        network.end_epoch()
+    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(4)]] == [0, 1, 2, None]
+    await network.call("anvil_reorg", 2, [])
+    assert await network.count_anchored() == 1
+    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(3)]] == [1, 2, None]
+
+
+async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: Network) -> None:
+    network.end_epoch()
+    results: list[PostedCheckpoint | None] = []
+
+    async def step(key: bytes) -> None:
+        results.append(await network.make_relayer(key).step())
+
+    await network.call("evm_setAutomine", False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(step, KEY)
+        nursery.start_soon(step, RIVAL_KEY)
+        while (await network.contract.l1.call("txpool_status", []))["pending"] != "0x2":  # noqa: ASYNC110
+            await trio.sleep(0.02)
+        await network.call("evm_mine")
+    assert (results.count(None), await network.count_anchored()) == (1, 1)
+
+
+async def test_relayer_replaces_a_stuck_transaction_even_after_a_restart(network: Network) -> None:
+    network.end_epoch()
+    await network.call("evm_setAutomine", False)
+
+    async def get_offer() -> int:
+        (offers,) = (await network.contract.l1.call("txpool_content", []))["pending"].values()
+        (offer,) = offers.values()
+        return int(offer["maxFeePerGas"], 16)
+
+    with pytest.raises(L1Error):
+        await network.make_relayer(replace_seconds=0).step()
+    first, restarted = await get_offer(), network.make_relayer(replace_seconds=0)
+    for _ in range(2):
+        with pytest.raises(SequencerError):
+            await restarted.step()
+    assert await get_offer() > 1.1 * first
+    await network.call("evm_mine")
+    assert await network.count_anchored() == 1
+
+
+async def test_relayer_reports_an_outage_once_and_stops_when_the_contract_is_frozen(network: Network) -> None:
+    network.end_epoch()
+    failures = [UnreachableError("down")] * 3
+    reports: list[object] = []
+
+    async def fetch(epoch: int) -> EpochChange | None:
+        if failures:
+            raise failures.pop()
+        if epoch == 1:
+            network.end_epoch()
+            await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS)
+            await network.call("evm_mine")
+            await network.contract.freeze(RIVAL_KEY)
+        return await network.get_epoch_change(epoch)
+
+    with pytest.raises(L1Error) as stop:
+        await Relayer(network.contract, KEY, make_validators(0), fetch).run(reports.append, 0)
+    assert (stop.value.reason, list(map(type, reports))) == ("Frozen", [UnreachableError, PostedCheckpoint])
