@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection
 from typing import Final, Protocol, TypeVar
 
-from p2p.network import NetworkConfig
+from p2p.network import NetworkConfig, RemotePeer
 from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, ChannelName
 from p2p.rate_limit import TokenBucket
 
@@ -35,24 +35,24 @@ class AdmissionControl:
     """Validator names, strikes and bans, by peer id."""
 
     def __init__(self, config: NetworkConfig) -> None:
-        self._names: dict[ChannelName, dict[str, str]] = {
-            "votes": {peer.votes.peer_id: peer.name for peer in config.peers},
-            "data": {peer.data.peer_id: peer.name for peer in config.peers},
-            "open": {peer.open.peer_id: peer.name for peer in config.peers},
-        }
+        self.set_peers(config.peers)
         self._limits = config.limits
         self._active_evictions = TokenBucket(1 / ACTIVE_EVICTION_SECONDS, 1)
         self._banned_until: dict[str, float] = {}
         self._strikes: Counter[str] = Counter()
 
+    def set_peers(self, peers: Collection[RemotePeer]) -> None:
+        """Replace the known peers. Strikes and bans stay."""
+        self._peer_ids = {peer.name: tuple(peer.peer_ids.values()) for peer in peers}
+        self._names = {host: peer.name for peer in peers for host in peer.peer_ids.items()}
+
     def get_name(self, channel: ChannelName, peer_id: str) -> str | None:
         """Return the name of the validator that uses `peer_id` on this channel, if any."""
-        return self._names[channel].get(peer_id)
+        return self._names.get((channel, peer_id))
 
     def get_peer_ids(self, name: str) -> tuple[str, ...]:
-        """Return a validator's three peer ids. Any other name is treated as a peer id."""
-        peer_ids = tuple(peer_id for names in self._names.values() for peer_id, known in names.items() if known == name)
-        return peer_ids or (name,)
+        """Return the peer ids of a known peer's hosts. Any other name is treated as a peer id."""
+        return self._peer_ids.get(name, (name,))
 
     def is_banned(self, peer_id: str, now: float) -> bool:
         return self._banned_until.get(peer_id, now) > now

@@ -30,7 +30,10 @@ def compute_backoff(attempt: int, random_value: float, min_seconds: float, max_s
 
 
 class Dialer:
-    """Dials one remote host. `delay_seconds` holds the minimum and maximum backoff."""
+    """Dials one remote host. `delay_seconds` holds the minimum and maximum backoff.
+
+    `on_unreachable` receives the address and the reason. A change of `remote` or `is_fallback` affects the next dial.
+    """
 
     def __init__(
         self,
@@ -39,20 +42,19 @@ class Dialer:
         serve: ConnectionHandler,
         is_banned: Callable[[str], bool],
         delay_seconds: tuple[float, float],
-        on_unreachable: Callable[[str], object],
-        *,
-        is_fallback: bool,
+        on_unreachable: Callable[[str, str], object],
     ) -> None:
         self.error: str | None = None
         """The reason why the latest dial failed."""
         self._host = host
-        self._remote = remote
+        self.remote = remote
         self._serve = serve
         self._is_banned = is_banned
         self._delay_seconds = delay_seconds
         self._retry = trio.Event()
         self._on_unreachable = on_unreachable
-        self._is_fallback = is_fallback
+        self.is_fallback = False
+        self._scope = trio.CancelScope()
         self._failures = 0
         self._reported: set[str] = set()
 
@@ -60,10 +62,19 @@ class Dialer:
         """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
         self._retry.set()
 
+    def close(self) -> None:
+        """Stop dialing, and end the connection that this dialer has made."""
+        self._scope.cancel()
+
     async def run(self) -> None:
-        """Dial and serve connections until cancelled. A connection that became usable resets the backoff."""
+        """Dial and serve connections until cancelled or closed."""
+        with self._scope:
+            await self._redial()
+
+    async def _redial(self) -> None:
+        """Dial forever. A connection that became usable resets the backoff."""
         while True:
-            if self._is_fallback:
+            if self.is_fallback:
                 await trio.sleep(FALLBACK_SECONDS * (1 + random.random()))
             self._retry = trio.Event()
             if await self._connect():
@@ -76,15 +87,17 @@ class Dialer:
                 await self._retry.wait()
 
     async def _connect(self) -> bool:
-        peer_id = self._remote.peer_id
+        peer_id = self.remote.peer_id
         if inbound := self._host.get_connection(peer_id):
             await inbound.wait_closed()
             return True
-        return not self._is_banned(peer_id) and await self._host.dial(self._remote, self._serve, self._report)
+        if not self.remote.address or self._is_banned(peer_id):
+            return False
+        return await self._host.dial(self.remote, self._serve, self._report)
 
     def _report(self, reason: str) -> None:
         """Report each cause of a lasting outage once."""
         self.error = reason
         if self._failures + 1 >= FAILURES_BEFORE_REPORT and reason not in self._reported:
             self._reported.add(reason)
-            self._on_unreachable(reason)
+            self._on_unreachable(self.remote.address, reason)

@@ -20,7 +20,7 @@ from p2p.errors import ConnectionLost
 from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
 from p2p.libp2p_adapter import Gossipsub, HardenedRouter, Packet, SignedMessage
-from p2p.network import EventHandler, GossipArrived, NetworkConfig, ValidationResult
+from p2p.network import EventHandler, GossipArrived, NetworkConfig, RemotePeer, ValidationResult
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
@@ -43,11 +43,17 @@ RELAYED: Final = "relayed"
 
 
 class ReplayWindow:
-    """Detects replayed messages of a fixed set of origins, with a sliding window over their sequence numbers."""
+    """Detects replayed messages of a set of origins, with a sliding window over their sequence numbers."""
 
     def __init__(self, origins: frozenset[str]) -> None:
-        self._highest = dict.fromkeys(origins, 0)
-        self._accepted: dict[str, set[int]] = {origin: set() for origin in origins}
+        self._highest: dict[str, int] = {}
+        self._accepted: dict[str, set[int]] = {}
+        self.set_origins(origins)
+
+    def set_origins(self, origins: frozenset[str]) -> None:
+        """Replace the tracked origins, keeping the windows of those that remain."""
+        self._highest = {origin: self._highest.get(origin, 0) for origin in origins}
+        self._accepted = {origin: self._accepted.get(origin, set()) for origin in origins}
 
     def observe(self, origin: str, seqno: int) -> bool:
         """Advance the window and return whether the message is new. Messages of untracked origins are always new.
@@ -92,19 +98,26 @@ class GossipService:
         self._is_banned = is_banned
         self._report_misbehaviour = report_misbehaviour
         self._counters = counters
-        validators = frozenset(peer.open.peer_id for peer in config.peers)
-        self._trusted = validators | config.allowed_peer_ids
-        self._replay_window = ReplayWindow(self._trusted)
+        self._allowed = config.allowed_peer_ids
+        self._replay_window = ReplayWindow(frozenset())
         limits = config.limits
         self._budget = WorkBudget(limits.cpu_share, limits.cpu_share_per_address, limits.cpu_share_per_peer)
         self._turn = trio.Lock()
         self._forwarders = GossipLimiter(GOSSIP_FORWARDER_BYTES_PER_SECOND, GOSSIP_FORWARDER_BURST_BYTES)
         self._validating: set[bytes] = set()
         """The ids of the messages that the handler is validating, so that it does not also get their copies."""
-        router = HardenedRouter(self._trusted, upstream=frozenset() if config.is_validator else validators)
+        self._router = HardenedRouter()
         self._gossipsub = Gossipsub(
-            host.libp2p, tuple(self._topics), self._on_packet, router, host.close_peer, counters
+            host.libp2p, tuple(self._topics), self._on_packet, self._router, host.close_peer, counters
         )
+        self.set_peers(config.peers)
+
+    def set_peers(self, peers: Sequence[RemotePeer]) -> None:
+        """Replace the validators and seed peers, whose messages are exempt from the CPU budget."""
+        self._trusted = self._allowed | {peer.open.peer_id for peer in peers}
+        self._replay_window.set_origins(self._trusted)
+        self._router.known = self._trusted
+        self._router.upstream = frozenset(peer.open.peer_id for peer in peers if peer.votes is None)
 
     @property
     def peer_count(self) -> int:

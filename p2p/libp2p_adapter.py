@@ -625,7 +625,7 @@ class HardenedRouter(GossipSub):
     relay between them, because they are connected to each other and would charge it for the duplicates.
     """
 
-    def __init__(self, known: frozenset[str], upstream: frozenset[str] = frozenset()) -> None:
+    def __init__(self, known: frozenset[str] = frozenset(), upstream: frozenset[str] = frozenset()) -> None:
         super().__init__(
             [_PROTOCOL],
             degree=8,
@@ -635,8 +635,8 @@ class HardenedRouter(GossipSub):
             spam_protection_enabled=False,  # Its limit of 10 messages per second drops legitimate bursts.
             max_pending_messages_per_peer=MAX_PENDING_MESSAGES,
         )
-        self._known = known
-        self._upstream = upstream
+        self.known = known
+        self.upstream = upstream
         self._iwant_limiter = GossipLimiter()
 
     def _get_peers_to_send(
@@ -646,9 +646,9 @@ class HardenedRouter(GossipSub):
         recipients = set(super()._get_peers_to_send(topic_ids, msg_forwarder, origin, msg_id))
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
-            recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self._known)
-        if str(msg_forwarder) in self._upstream:
-            return {peer for peer in recipients if str(peer) not in self._upstream}
+            recipients.update(peer for peer in set().union(*subscribed) if str(peer) in self.known)
+        if str(msg_forwarder) in self.upstream:
+            return {peer for peer in recipients if str(peer) not in self.upstream}
         return recipients
 
     def _adapt_gossip_parameters(self) -> None:

@@ -2,7 +2,7 @@
 
 Validators exchange messages on their `votes` and `data` hosts. The public `open` host carries gossip and serves
 followers, which are peers outside the validator set. Each new connection passes admission control and then runs a
-`Session`. A `Peer` combines the sessions of one remote node into events.
+`Session`. A `Peer` combines sessions into events. A validator has one for the mesh and one for the `open` channel.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -22,7 +23,7 @@ from p2p.errors import ConfigurationError
 from p2p.gossip import GossipService
 from p2p.gossip_topic import Topic, make_topics
 from p2p.host import Host
-from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemoteHost, RemotePeer
+from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemotePeer
 from p2p.peer import Peer
 from p2p.protocols import LIMITS, ChannelName, TopicName, get_protocol_id
 from p2p.session import Session
@@ -33,12 +34,22 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 BUFFER_CHECK_SECONDS = 0.25
+MESH: tuple[ChannelName, ...] = ("votes", "data")
+
+
+@dataclass(frozen=True, slots=True)
+class _Link:
+    """One channel to a known peer. The two channels of the mesh share their `Peer`."""
+
+    peer: Peer
+    dialer: Dialer
 
 
 class Libp2pNetwork:
     """Owns a node's hosts, dialers, peers and gossip service. `Network` documents the public methods."""
 
     _handler: EventHandler
+    _nursery: trio.Nursery
 
     def __init__(self, config: NetworkConfig) -> None:
         self._config = config
@@ -47,15 +58,12 @@ class Libp2pNetwork:
         self._hosts = {channel: Host(config, channel, self._counters) for channel in config.hosts}
         self._unflushed: dict[Session, None] = {}
         self._coalescing_depth = 0
-        channels: tuple[ChannelName, ...] = ("votes", "data") if config.is_validator else ("open",)
-        self._peers = {peer.name: Peer(peer.name, channels) for peer in config.peers}
-        self._gossip_connections: dict[str, Connection] = {}
+        self._links: dict[str, dict[ChannelName, _Link]] = {}
         self._untrusted: dict[str, Connection] = {}
         """The connections of all non-validators, including allowed peers, oldest first."""
         limits = config.limits
         self._budget = WorkBudget(limits.cpu_share, limits.cpu_share_per_address, limits.cpu_share_per_peer)
         self._followers: dict[str, Peer] = {}
-        self._dialers: dict[str, list[Dialer]] = {}
         self._gossip: GossipService | None = None
         self._topics: dict[TopicName, Topic] = make_topics(config, self._counters)
         if self._topics:
@@ -69,10 +77,60 @@ class Libp2pNetwork:
                 self._counters,
             )
 
+    def set_peers(self, peers: tuple[RemotePeer, ...]) -> None:
+        previous, self._links = self._links, {}
+        self._admission.set_peers(peers)
+        if self._gossip is not None:
+            self._gossip.set_peers(peers)
+        for remote in peers:
+            links = self._links[remote.name] = {}
+            has_mesh = all(channel in self._hosts and channel in remote.hosts for channel in MESH)
+            groups: list[tuple[ChannelName, ...]] = [MESH, ("open",)] if has_mesh else [("open",)]
+            for channels in groups:
+                links |= self._keep_links(previous.get(remote.name, {}), remote, channels) or self._add_links(
+                    remote, channels
+                )
+            for channel, link in links.items():
+                link.dialer.remote = remote.hosts[channel]
+                link.dialer.is_fallback = has_mesh and self._hosts[channel].peer_id > link.dialer.remote.peer_id
+            if remote.open.peer_id in self._untrusted:  # It reconnects as a known peer.
+                self._untrusted[remote.open.peer_id].abort()
+        for links in previous.values():
+            for link in links.values():
+                link.dialer.close()
+                link.peer.close(self._handler)
+
+    def _keep_links(
+        self, links: dict[ChannelName, _Link], remote: RemotePeer, channels: tuple[ChannelName, ...]
+    ) -> dict[ChannelName, _Link]:
+        """Remove and return the links of `channels` if they all lead to the hosts of `remote`."""
+        if all(each in links and links[each].dialer.remote.peer_id == remote.peer_ids[each] for each in channels):
+            return {channel: links.pop(channel) for channel in channels}
+        return {}
+
+    def _add_links(self, remote: RemotePeer, channels: tuple[ChannelName, ...]) -> dict[ChannelName, _Link]:
+        config, peer, links = self._config, Peer(remote.name, channels), {}
+        self._nursery.start_soon(peer.run, self._handler)
+        for channel in channels:
+            dialer = Dialer(
+                self._hosts[channel],
+                remote.hosts[channel],
+                partial(self._serve, channel),
+                self._is_banned,
+                (config.min_backoff_seconds, config.max_backoff_seconds),
+                lambda address, reason: config.log_warning(
+                    "peer_unreachable", peer=peer.name, address=address, reason=reason
+                ),
+            )
+            links[channel] = _Link(peer, dialer)
+            self._nursery.start_soon(dialer.run)
+        return links
+
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
             raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
-        peer = self._peers.get(name) or self._followers.get(name)
+        link = self._links.get(name, {}).get(channel)
+        peer = self._followers.get(name) if link is None else link.peer
         session = None if peer is None else peer.get_session(channel)
         if session is None or not session.enqueue(payload):
             return False
@@ -95,7 +153,7 @@ class Libp2pNetwork:
                 self._unflushed.clear()
 
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
-        for name in self._peers:
+        for name in self._links:
             self.send(name, channel, payload)
 
     def publish(self, data: bytes, topic: TopicName = "items") -> bool:
@@ -114,16 +172,17 @@ class Libp2pNetwork:
             self._close_peer_id(peer_id)
 
     def get_statistics(self) -> NetworkStatistics:
+        is_up = {name: links.get("votes", links["open"]).peer.is_up for name, links in self._links.items()}
         return NetworkStatistics(
-            peers_up=tuple(name for name, peer in self._peers.items() if peer.is_up),
+            peers_up=tuple(name for name in is_up if is_up[name]),
             untrusted_peers=len(self._untrusted),
             gossip_peers=0 if self._gossip is None else self._gossip.peer_count,
             counters={name: self._counters[name] for name in sorted(self._counters)},
             dial_errors={
-                name: dialer.error
-                for name, dialers in self._dialers.items()
-                for dialer in dialers
-                if dialer.error and not self._peers[name].is_up
+                name: link.dialer.error
+                for name, links in self._links.items()
+                for link in links.values()
+                if link.dialer.error and not is_up[name]
             },
         )
 
@@ -135,12 +194,10 @@ class Libp2pNetwork:
         trio.socket.set_custom_hostname_resolver(IsolatedResolver())
         await self._bind_all()
         async with trio.open_nursery() as nursery:
+            self._nursery = nursery
             await self._start_hosts(nursery)
             nursery.start_soon(self._limit_buffers)
-            for peer in self._config.peers:
-                nursery.start_soon(self._peers[peer.name].run, handler)
-                for channel in self._hosts:
-                    self._start_dialing(nursery, peer, channel)
+            self.set_peers(self._config.peers)
             task_status.started()
 
     async def _bind_all(self) -> None:
@@ -158,46 +215,25 @@ class Libp2pNetwork:
         if self._gossip is not None:
             await nursery.start(self._gossip.run, self._handler)
 
-    def _start_dialing(self, nursery: trio.Nursery, peer: RemotePeer, channel: ChannelName) -> None:
-        remote: RemoteHost = getattr(peer, channel)
-        host, config = self._hosts[channel], self._config
-        if not remote.address:
-            return
-        dialer = Dialer(
-            host,
-            remote,
-            partial(self._serve, channel),
-            self._is_banned,
-            (config.min_backoff_seconds, config.max_backoff_seconds),
-            lambda reason: config.log_warning(
-                "peer_unreachable", peer=peer.name, address=remote.address, reason=reason
-            ),
-            is_fallback=config.is_validator and host.peer_id > remote.peer_id,
-        )
-        self._dialers.setdefault(peer.name, []).append(dialer)
-        nursery.start_soon(dialer.run)
-
     async def _serve(self, channel: ChannelName, connection: Connection) -> bool:
         name = self._admission.get_name(channel, connection.peer_id)
         if self._is_banned(connection.peer_id):
             self._counters["banned_rejected"] += 1
         elif name is not None:
-            return await self._serve_validator(self._peers[name], channel, connection)
+            return await self._serve_known(self._links.get(name, {}), channel, connection)
         elif channel == "open":
             await self._serve_untrusted(connection)
         else:
             self._counters[f"{channel}_untrusted_rejected"] += 1
         return False
 
-    async def _serve_validator(self, peer: Peer, channel: ChannelName, connection: Connection) -> bool:
+    async def _serve_known(self, links: dict[ChannelName, _Link], channel: ChannelName, connection: Connection) -> bool:
+        if channel not in links:  # The network is still starting.
+            return False
         if not connection.is_outbound:
-            for dialer in self._dialers.get(peer.name, ()):
-                dialer.retry_now()
-        if channel in peer.channels:
-            return await self._serve_peer(peer, channel, connection)
-        return await self._serve_gossip_peer(peer.name, connection)
-
-    async def _serve_peer(self, peer: Peer, channel: ChannelName, connection: Connection) -> bool:
+            for link in links.values():
+                link.dialer.retry_now()
+        peer = links[channel].peer
         session = self._create_session(channel, connection)
         if not peer.attach(session):
             self._counters["duplicate_connection"] += 1
@@ -207,21 +243,6 @@ class Libp2pNetwork:
         finally:
             peer.detach(session)
         return session.was_usable
-
-    async def _serve_gossip_peer(self, name: str, connection: Connection) -> bool:
-        """Hold the gossip connection between two validators. It counts as usable if the peer did not reject it."""
-        existing = self._gossip_connections.get(name)
-        if existing is not None:
-            self._counters["duplicate_connection"] += 1
-            existing.abort()
-            return False
-        self._gossip_connections[name] = connection
-        started = trio.current_time()
-        try:
-            await connection.wait_closed()
-        finally:
-            del self._gossip_connections[name]
-        return trio.current_time() - started > self._config.heartbeat_seconds
 
     async def _serve_untrusted(self, connection: Connection) -> None:
         peer_id = connection.peer_id

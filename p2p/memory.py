@@ -26,8 +26,11 @@ from p2p.network import (
     NetworkConfig,
     NetworkEvent,
     NetworkStatistics,
+    OpenPeerDown,
+    OpenPeerUp,
     PeerDown,
     PeerUp,
+    RemotePeer,
     Source,
     ValidationResult,
 )
@@ -37,17 +40,22 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 MAX_GOSSIP_INBOX = 256
-_VALIDATOR_CHANNELS: tuple[ChannelName, ...] = ("votes", "data")
-_FOLLOWER_CHANNELS: tuple[ChannelName, ...] = ("open",)
+_MESH: tuple[ChannelName, ...] = ("votes", "data")
 _SOURCES: tuple[Source, ...] = ("votes", "data", "open", "items", "verdicts")
 
 
 class _Link:
     """The undelivered messages in one direction of a connection, by channel."""
 
-    def __init__(self, channels: tuple[ChannelName, ...]) -> None:
-        self.queues: dict[ChannelName, deque[bytes]] = {channel: deque() for channel in channels}
-        self.queued_bytes: dict[ChannelName, int] = dict.fromkeys(channels, 0)
+    def __init__(self) -> None:
+        self.queues: dict[ChannelName, deque[bytes]] = {"open": deque()}
+        self.queued_bytes: Counter[ChannelName] = Counter()
+
+    def set_mesh(self, has_mesh: bool) -> None:
+        """Add or remove the channels of the mesh, dropping their messages."""
+        mesh: dict[ChannelName, deque[bytes]] = {channel: deque() for channel in _MESH if has_mesh}
+        self.queues = mesh | {"open": self.queues["open"]}
+        self.queued_bytes = Counter({"open": self.queued_bytes["open"]})
 
     def push(self, channel: ChannelName, payload: bytes) -> bool:
         if self.queued_bytes[channel] + len(payload) > LIMITS[channel].max_queue_bytes:
@@ -72,7 +80,7 @@ class MemoryNetwork:
         self.config = config
         self.name = config.name
         self.peer_id = compute_peer_id(config.open.seed)
-        self.known = frozenset(peer.name for peer in config.peers)
+        self.peers = {peer.open.peer_id: peer for peer in config.peers}
         self.outgoing: dict[str, _Link] = {}
         self.incoming: dict[str, _Link] = {}
         self.banned_until: dict[str, float] = {}
@@ -84,6 +92,25 @@ class MemoryNetwork:
         self._gossip: deque[GossipArrived] = deque()
         self._wake = trio.Event()
 
+    def set_peers(self, peers: tuple[RemotePeer, ...]) -> None:
+        names = {peer.open.peer_id: peer.name for peer in peers}
+        for name in tuple(self.outgoing):
+            other = self.get_other(name)
+            if names.get(other.peer_id, other.peer_id) != name:
+                self._hub.disconnect(self.name, other.name)
+        self.peers = {peer.open.peer_id: peer for peer in peers}
+        self._hub.connect_all()
+
+    def get_other(self, name: str) -> MemoryNetwork:
+        """Return the endpoint that this one knows by `name`."""
+        return self._hub.get(self._get_peer_id(name))
+
+    def _get_peer_id(self, name: str) -> str:
+        return next((peer_id for peer_id, peer in self.peers.items() if peer.name == name), name)
+
+    def wants_mesh(self, peer_id: str) -> bool:
+        return self.config.votes is not None and peer_id in self.peers and self.peers[peer_id].votes is not None
+
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         if len(payload) > LIMITS[channel].max_message_bytes:
             raise ConfigurationError(f"payload: {len(payload)} bytes exceed the limit of the {channel} channel")
@@ -94,9 +121,9 @@ class MemoryNetwork:
         if not link.push(channel, payload):
             self.counters[f"{channel}_queue_full"] += 1
             if LIMITS[channel].is_closed_when_full:
-                self._hub.reconnect(self.name, name)
+                self._hub.reconnect(self.name, self._get_peer_id(name))
             return False
-        self._hub.wake(name)
+        self._hub.wake(self._get_peer_id(name))
         return True
 
     def broadcast(self, channel: ChannelName, payload: bytes) -> None:
@@ -120,10 +147,14 @@ class MemoryNetwork:
 
     def ban(self, name: str, seconds: float) -> None:
         self.banned_until[name] = trio.current_time() + seconds
-        self._hub.disconnect(self.name, name)
+        self._hub.disconnect(self.name, self._get_peer_id(name))
 
     def get_statistics(self) -> NetworkStatistics:
-        up = tuple(peer.name for peer in self.config.peers if peer.name in self.outgoing)
+        up = tuple(
+            peer.name
+            for peer_id, peer in self.peers.items()
+            if peer.name in self.outgoing and (self.has_mesh(peer.name) or not self.wants_mesh(peer_id))
+        )
         counters = {name: self.counters[name] for name in sorted(self.counters)}
         gossip_peers = len(self.outgoing) if self.config.is_gossip_enabled else 0
         return NetworkStatistics(up, len(self.outgoing) - len(up), gossip_peers, counters)
@@ -143,12 +174,22 @@ class MemoryNetwork:
 
     def on_connected(self, name: str, outgoing: _Link, incoming: _Link) -> None:
         self.outgoing[name], self.incoming[name] = outgoing, incoming
-        self.notify(PeerUp(name) if name in self.known else FollowerUp(name))
+        self.notify(FollowerUp(name) if self._get_peer_id(name) == name else OpenPeerUp(name))
+
+    def has_mesh(self, name: str) -> bool:
+        return "votes" in self.outgoing[name].queues
+
+    def set_mesh(self, name: str, has_mesh: bool) -> None:
+        """Connect or disconnect the mesh channels of a connected peer."""
+        if has_mesh != self.has_mesh(name):
+            self.outgoing[name].set_mesh(has_mesh)
+            self.notify(PeerUp(name) if has_mesh else PeerDown(name))
 
     def on_disconnected(self, name: str) -> None:
         """Drop a connection and its undelivered messages."""
+        self.set_mesh(name, False)
         del self.outgoing[name], self.incoming[name]
-        self.notify(PeerDown(name) if name in self.known else FollowerDown(name))
+        self.notify(FollowerDown(name) if self._get_peer_id(name) == name else OpenPeerDown(name))
 
     def on_gossip(self, event: GossipArrived) -> None:
         """Queue a gossip message. A full queue drops its oldest message."""
@@ -160,7 +201,7 @@ class MemoryNetwork:
 
     def get_peer_name(self, other: MemoryNetwork) -> str:
         """Return the name that events use for `other`: its configured name, or its peer id if it is a follower."""
-        return other.name if other.name in self.known else other.peer_id
+        return self.peers[other.peer_id].name if other.peer_id in self.peers else other.peer_id
 
     def notify(self, event: NetworkEvent) -> None:
         self._connection_events.append(event)
@@ -195,7 +236,8 @@ class MemoryNetwork:
         if self._connection_events:
             return self._connection_events.popleft()
         for name in tuple(self.incoming):
-            message = None if self._hub.is_held(name, self.name) else self.incoming[name].pop(handler.has_capacity)
+            is_held = self._hub.is_held(self._get_peer_id(name), self.name)
+            message = None if is_held else self.incoming[name].pop(handler.has_capacity)
             if message is not None:
                 # Rotate the links so that no peer starves another.
                 self.incoming[name] = self.incoming.pop(name)
@@ -255,17 +297,18 @@ class MemoryHub:
     def connect_all(self) -> None:
         """Establish every missing connection that is not prevented by a partition or a ban."""
         for first in self._networks.values():
-            for peer in first.config.peers:
-                second = self._networks.get(peer.name)
-                if second is not None and second.name not in first.outgoing and self._may_connect(first, second):
+            for second in map(self._find, first.peers):
+                if second is not None and self._may_connect(first, second):
                     self._connect(first, second)
 
     def _connect(self, first: MemoryNetwork, second: MemoryNetwork) -> None:
-        is_following = not (first.config.is_validator and second.config.is_validator)
-        channels = _FOLLOWER_CHANNELS if is_following else _VALIDATOR_CHANNELS
-        forward, backward = _Link(channels), _Link(channels)
-        first.on_connected(first.get_peer_name(second), forward, backward)
-        second.on_connected(second.get_peer_name(first), backward, forward)
+        if first.get_peer_name(second) not in first.outgoing:
+            forward, backward = _Link(), _Link()
+            first.on_connected(first.get_peer_name(second), forward, backward)
+            second.on_connected(second.get_peer_name(first), backward, forward)
+        has_mesh = first.wants_mesh(second.peer_id) and second.wants_mesh(first.peer_id)
+        first.set_mesh(first.get_peer_name(second), has_mesh)
+        second.set_mesh(second.get_peer_name(first), has_mesh)
 
     def disconnect(self, first: str, second: str) -> None:
         one, other = self._find(first), self._find(second)
@@ -274,14 +317,15 @@ class MemoryHub:
             other.on_disconnected(other.get_peer_name(one))
 
     def disconnect_all(self, name: str) -> None:
-        for other in tuple(self._networks[name].outgoing):
-            self.disconnect(name, other)
+        network = self._networks[name]
+        for other in tuple(network.outgoing):
+            self.disconnect(name, network.get_other(other).name)
 
     def gossip(self, origin: MemoryNetwork, data: bytes, topic: TopicName) -> None:
         """Deliver `data` once to every subscriber within two hops of `origin`, nearest first."""
         event = GossipArrived(origin.peer_id, data, topic)
-        near = [self.get(name) for name in origin.outgoing]
-        far = [self.get(name) for network in near for name in network.outgoing]
+        near = [origin.get_other(name) for name in origin.outgoing]
+        far = [network.get_other(name) for network in near for name in network.outgoing]
         for network in dict.fromkeys((*near, *far)):
             if network is not origin and is_subscribed(network.config, topic):
                 network.on_gossip(event)
@@ -307,8 +351,6 @@ class MemoryHub:
             first.is_running
             and second.is_running
             and frozenset((first.name, second.name)) not in self._partitioned
-            and second.config.is_validator
-            and (first.name in second.known or not first.config.is_validator)
-            and first.banned_until.get(second.name, now) <= now
+            and first.banned_until.get(first.get_peer_name(second), now) <= now
             and second.banned_until.get(second.get_peer_name(first), now) <= now
         )

@@ -1,12 +1,13 @@
 """The network interface that a node uses, with its configuration and events.
 
 A host is a libp2p endpoint with its own key and port, and carries one channel. Validators exchange consensus messages
-on `votes` and bulk data on `data`. The public `open` host carries gossip and serves followers (non-validators).
+on `votes` and bulk data on `data`, which together form the mesh. The public `open` host carries gossip and serves
+followers, which are nodes without a mesh connection.
 
 Every implementation guarantees the following:
 
 * Senders are authenticated.
-* A peer's messages arrive between its `PeerUp` and `PeerDown`, exactly once, in order per channel and without gaps.
+* A peer's messages arrive between its up and down events, exactly once, in order per channel and without gaps.
 * Both sides observe a disconnect, which loses an unknown suffix of the messages sent.
 * Sending never blocks, and all queues are bounded.
 * A handler that is full for one channel applies backpressure to the senders on that channel only.
@@ -51,12 +52,21 @@ class RemoteHost:
 
 @dataclass(frozen=True, slots=True)
 class RemotePeer:
-    """Another validator with its three hosts."""
+    """A validator with its three hosts, or a seed peer, which has only an `open` host."""
 
     name: str
-    votes: RemoteHost
-    data: RemoteHost
+    votes: RemoteHost | None
+    data: RemoteHost | None
     open: RemoteHost
+
+    @property
+    def hosts(self) -> dict[ChannelName, RemoteHost]:
+        hosts: dict[ChannelName, RemoteHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
+        return {channel: host for channel, host in hosts.items() if host is not None}
+
+    @property
+    def peer_ids(self) -> dict[ChannelName, str]:
+        return {channel: host.peer_id for channel, host in self.hosts.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +92,7 @@ class NetworkConfig:
     data: LocalHost | None
     """None on a full node."""
     peers: tuple[RemotePeer, ...]
-    """The validators to connect to."""
+    """The peers to connect to until `Network.set_peers` replaces them. Names and peer ids must be distinct."""
     allowed_peer_ids: frozenset[str] = frozenset()
     """Followers to which `limits` do not apply."""
     limits: PeerLimits = field(default_factory=PeerLimits)
@@ -105,9 +115,8 @@ class NetworkConfig:
     max_backoff_seconds: float = 0.5
 
     def __post_init__(self) -> None:
-        names = [peer.name for peer in self.peers]
-        if self.name in names or len(set(names)) != len(names):
-            raise ConfigurationError("peers: names must be distinct and differ from this node's name")
+        if len({peer.name for peer in self.peers}) != len(self.peers):
+            raise ConfigurationError("peers: names must be distinct")
         if len(self.network_id) < MIN_NETWORK_ID_BYTES:
             raise ConfigurationError(f"network_id: needs at least {MIN_NETWORK_ID_BYTES} bytes")
         if (self.votes is None) != (self.data is None):
@@ -121,10 +130,6 @@ class NetworkConfig:
             raise ConfigurationError("min_backoff_seconds: must be positive and at most max_backoff_seconds")
 
     @property
-    def is_validator(self) -> bool:
-        return self.votes is not None
-
-    @property
     def hosts(self) -> dict[ChannelName, LocalHost]:
         """The hosts that this node runs, in startup order."""
         hosts: dict[ChannelName, LocalHost | None] = {"votes": self.votes, "data": self.data, "open": self.open}
@@ -133,21 +138,35 @@ class NetworkConfig:
 
 @dataclass(frozen=True, slots=True)
 class PeerUp:
-    """All channels to a validator are connected: `votes` and `data`, or `open` if this is a full node."""
+    """The `votes` and `data` channels to a validator are connected."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class PeerDown:
-    """A validator has disconnected. Recently sent messages may have been lost."""
+    """The mesh connection to a validator has ended. Recently sent messages may have been lost."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class OpenPeerUp:
+    """The `open` channel to a validator or seed peer is connected. Either side can follow the other over it."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class OpenPeerDown:
+    """The `open` channel to a validator or seed peer has disconnected."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerUp:
-    """A follower has connected to the `open` channel. Its peer id serves as its name."""
+    """An unknown peer has connected to the `open` channel. Its peer id serves as its name."""
 
     name: str
 
@@ -179,7 +198,9 @@ class GossipArrived:
     topic: TopicName = "items"
 
 
-NetworkEvent: TypeAlias = PeerUp | PeerDown | FollowerUp | FollowerDown | MessageArrived | GossipArrived
+NetworkEvent: TypeAlias = (
+    PeerUp | PeerDown | OpenPeerUp | OpenPeerDown | FollowerUp | FollowerDown | MessageArrived | GossipArrived
+)
 Source: TypeAlias = ChannelName | TopicName
 
 
@@ -219,7 +240,7 @@ class NetworkStatistics:
     """Connection counts and event counters, for metrics."""
 
     peers_up: tuple[str, ...]
-    """The connected validators, in configuration order."""
+    """The connected peers in configuration order. The `open` channel counts only for those outside the mesh."""
     untrusted_peers: int
     """The number of connected non-validators, including allowed peers."""
     gossip_peers: int
@@ -232,6 +253,12 @@ class NetworkStatistics:
 
 class Network(Protocol):
     """Direct messages and gossip between this node and its peers."""
+
+    def set_peers(self, peers: tuple[RemotePeer, ...]) -> None:
+        """Replace the peers. A connection survives if its peer keeps its name and the peer id of that host.
+
+        The network must be running. It connects each channel for which both this node and the peer have a host.
+        """
 
     def send(self, name: str, channel: ChannelName, payload: bytes) -> bool:
         """Send `payload` now, or queue it if the peer is slow. Return whether it was accepted for sending.

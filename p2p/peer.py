@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import trio
 
-from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, PeerDown, PeerUp
+from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, OpenPeerDown, OpenPeerUp, PeerDown, PeerUp
 from p2p.protocols import ChannelName
 from p2p.session import Session
 
@@ -25,12 +25,13 @@ class Peer:
     def __init__(self, name: str, channels: tuple[ChannelName, ...], *, is_follower: bool = False) -> None:
         self.name = name
         self.channels = channels
-        self._up: _MakeEvent = FollowerUp if is_follower else PeerUp
-        self._down: _MakeEvent = FollowerDown if is_follower else PeerDown
+        self._up: _MakeEvent = FollowerUp if is_follower else OpenPeerUp if "open" in channels else PeerUp
+        self._down: _MakeEvent = FollowerDown if is_follower else OpenPeerDown if "open" in channels else PeerDown
         self._sessions: dict[ChannelName, Session] = {}
         self._active: dict[ChannelName, Session] = {}
         """The sessions that the latest up event announced. Empty while the peer is down."""
         self._changed = trio.Event()
+        self._scope = trio.CancelScope()
 
     @property
     def is_up(self) -> bool:
@@ -55,6 +56,18 @@ class Peer:
             del self._sessions[session.channel]
         self.notify()
 
+    def close(self, handler: EventHandler) -> None:
+        """End all sessions and report the peer as down at once. `run` then returns without another event."""
+        self._scope.cancel()
+        self._disconnect(tuple(self._sessions.values()), handler)
+
+    def _disconnect(self, sessions: tuple[Session, ...], handler: EventHandler) -> None:
+        was_up, self._active = self.is_up, {}
+        for session in sessions:
+            session.abort()
+        if was_up:
+            handler.on_event(self._down(self.name))
+
     def notify(self) -> None:
         """Signal that a session has changed state."""
         self._changed.set()
@@ -64,11 +77,12 @@ class Peer:
         return self._active.get(channel)
 
     async def run(self, handler: EventHandler) -> None:
-        """Report successive connections until cancelled."""
-        while True:
-            # Up and down events cannot be refused, so a peer that keeps reconnecting must wait here.
-            await handler.wait_for_capacity(self.channels[0])
-            await self.run_once(handler)
+        """Report successive connections until cancelled or closed."""
+        with self._scope:
+            while True:
+                # Up and down events cannot be refused, so a peer that keeps reconnecting must wait here.
+                await handler.wait_for_capacity(self.channels[0])
+                await self.run_once(handler)
 
     async def run_once(self, handler: EventHandler) -> None:
         """Wait until the peer is up, deliver its messages until a session ends, and report it as down."""
@@ -81,10 +95,7 @@ class Peer:
             while not any(session.ended.is_set() for session in sessions):
                 await self._wait_for_change()
             nursery.cancel_scope.cancel()
-        self._active = {}
-        for session in sessions:
-            session.abort()
-        handler.on_event(self._down(self.name))
+        self._disconnect(sessions, handler)
 
     async def _wait_until_usable(self) -> tuple[Session, ...]:
         while True:

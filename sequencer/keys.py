@@ -1,8 +1,8 @@
-"""Read and write Ed25519 private keys as PKCS#8 PEM files, optionally encrypted with a passphrase.
+"""Read and write Ed25519 and secp256k1 private keys as PKCS#8 PEM files, optionally encrypted with a passphrase.
 
 Nodes, the devnet and the CLI store all node, executor and account keys this way. The format is the one that
-`openssl genpkey -algorithm ed25519` writes. In memory, a key is its 32-byte seed. `cryptography` is imported on first
-use, so that commands without keys start quickly.
+`openssl genpkey` writes. In memory, a key is its 32-byte seed or scalar. `cryptography` is imported on first use, so
+that commands without keys start quickly.
 """
 
 from __future__ import annotations
@@ -12,8 +12,11 @@ import re
 import stat
 import sys
 from pathlib import Path
+from typing import Literal, TypeAlias
 
 from sequencer.errors import LocalError
+
+KeyType: TypeAlias = Literal["Ed25519", "secp256k1"]
 
 PASSPHRASE_VARIABLE = "SEQUENCER_PASSPHRASE"
 MAX_PASSPHRASE_BYTES = 1_023
@@ -49,9 +52,9 @@ def read_passphrase(path: Path | None) -> bytes | None:
     return passphrase
 
 
-def write_key(path: Path, seed: bytes, passphrase: bytes | None = None) -> None:
+def write_key(path: Path, seed: bytes, passphrase: bytes | None = None, key_type: KeyType = "Ed25519") -> None:
     """Write a key file that only its owner can read, and encrypt it if a passphrase is given."""
-    pem = _encode_plain(seed) if passphrase is None else _encode_encrypted(seed, passphrase)
+    pem = _encode(seed, key_type, passphrase)
     path.touch(mode=0o600)
     path.chmod(0o600)  # An existing file may have wider permissions.
     with path.open("wb") as file:
@@ -60,35 +63,48 @@ def write_key(path: Path, seed: bytes, passphrase: bytes | None = None) -> None:
         os.fsync(file.fileno())
 
 
-def _encode_plain(seed: bytes) -> bytes:
+def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
+    from cryptography.hazmat.primitives.asymmetric.ec import SECP256K1, derive_private_key
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    return Ed25519PrivateKey.from_private_bytes(seed).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-
-
-def _encode_encrypted(seed: bytes, passphrase: bytes) -> bytes:
-    """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
-    from Crypto.PublicKey import ECC
-
-    pem = ECC.import_key(_encode_plain(seed)).export_key(
-        format="PEM",
-        passphrase=passphrase,
-        protection="scryptAndAES256-CBC",
-        prot_params={"iteration_count": SCRYPT_COST, "block_size": 8, "parallelization": 5, "salt_size": 16},
+    key = (
+        Ed25519PrivateKey.from_private_bytes(seed)
+        if key_type == "Ed25519"
+        else derive_private_key(int.from_bytes(seed), SECP256K1())
     )
-    return f"{pem}\n".encode()
+    if passphrase is None:
+        return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return _encrypt(key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()), passphrase)
 
 
-def read_key(path: Path, passphrase: bytes | None = None) -> bytes:
+def _encrypt(der: bytes, passphrase: bytes) -> bytes:
+    """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
+    from Crypto.IO import PEM, PKCS8
+    from Crypto.Util.asn1 import DerObjectId
+
+    algorithm, private_key, curve = PKCS8.unwrap(der)
+    encrypted = PKCS8.wrap(
+        private_key,
+        algorithm,
+        passphrase,
+        "scryptAndAES256-CBC",
+        {"iteration_count": SCRYPT_COST, "block_size": 8, "parallelization": 5, "salt_size": 16},
+        DerObjectId().decode(curve) if curve else None,
+    )
+    return f"{PEM.encode(encrypted, 'ENCRYPTED PRIVATE KEY')}\n".encode()
+
+
+def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "Ed25519") -> bytes:
     """Return the seed in a key file. The passphrase is ignored if the file is not encrypted.
 
     Prints a warning to standard error if other users can access the file.
 
     Raises:
-        KeyFileError: The file is unreadable or holds no Ed25519 key, or the passphrase is missing or wrong.
+        KeyFileError: The file is unreadable or holds no key of this type, or the passphrase is missing or wrong.
     """
     from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -105,9 +121,11 @@ def read_key(path: Path, passphrase: bytes | None = None) -> bytes:
         if is_encrypted:
             raise KeyFileError(path, "the passphrase is wrong, or the file is corrupt", "wrong_passphrase") from None
         key = None
-    if not isinstance(key, Ed25519PrivateKey):
-        raise KeyFileError(path, "expected an Ed25519 private key in PKCS#8 PEM format", "invalid_key")
-    return key.private_bytes_raw()
+    if key_type == "Ed25519" and isinstance(key, Ed25519PrivateKey):
+        return key.private_bytes_raw()
+    if isinstance(key, EllipticCurvePrivateKey) and key.curve.name == key_type:
+        return key.private_numbers().private_value.to_bytes(32)
+    raise KeyFileError(path, f"expected a private key of the type {key_type} in PKCS#8 PEM format", "invalid_key")
 
 
 def _read_secret(path: Path) -> bytes:

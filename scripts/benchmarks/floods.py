@@ -149,7 +149,7 @@ def flooding(cluster: Devnet, name: str) -> Iterator[Counter[str]]:
 
 async def attack(name: str, full_node_home: Path, url: str, key_file: Path, pipe: Connection) -> None:
     home = read_home(full_node_home)
-    attacker = Attacker(home.genesis, make_network_config(home, None).peers, url, Account(read_key(key_file)))
+    attacker = Attacker(home.genesis, make_network_config(home).peers, url, Account(read_key(key_file)))
     senders, send = FLOODS[name]
     pipe.send("ready")
     async with trio.open_nursery() as nursery:

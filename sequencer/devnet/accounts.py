@@ -26,6 +26,7 @@ LOAD_ACCOUNTS = 16
 """Number of accounts (`load0`, `load1`, ...) reserved for `sequencer load`."""
 HOT_ACCOUNT = "hot"
 """An account that many load test bundles spend from, to create contention."""
+STAKE_SUFFIX = "-stake"
 ASSETS = ("copper", "gold", "silver")
 LOAD_ASSET = "gold"
 POOLS = (("gold", "silver"), ("copper", "silver"))
@@ -44,6 +45,12 @@ def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]
     """Create the accounts. `derive_seed` maps a label to a 32-byte private key seed."""
     names = (*USER_ACCOUNTS, HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS)), FAUCET_ACCOUNT)
     seeds = {name: derive_seed(f"account {name}") for name in names}
+    return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
+
+
+def make_stake_accounts(validators: Sequence[str], derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
+    """Create the account NAME-stake for each validator. It holds only fee units."""
+    seeds = {f"{name}{STAKE_SUFFIX}": derive_seed(f"stake {name}") for name in validators}
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 
 
@@ -82,7 +89,7 @@ def make_rollup_state(
 def _choose_balance(account: DevAccount, for_users: int, for_load: int) -> int:
     if account.name == FAUCET_ACCOUNT:
         return FAUCET_BALANCE
-    return for_users if account.name in USER_ACCOUNTS else for_load
+    return for_users if account.name in USER_ACCOUNTS or account.name.endswith(STAKE_SUFFIX) else for_load
 
 
 def _make_balances(accounts: Sequence[DevAccount]) -> Mapping[str, int]:

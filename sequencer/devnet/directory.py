@@ -5,7 +5,7 @@ Each node has a home, the subdirectory that holds its keys, settings and data:
     devnet.json         the configuration that the network was created with
     genesis.bin         the genesis, for `sequencer verify --genesis`
     peers.txt           the validators' public addresses, for `sequencer init --full-node`
-    accounts/NAME.pem   keys of the funded accounts
+    accounts/NAME.pem   keys of the funded accounts, including val0-stake.pem, which owns the stake of val0
     val0/, val1/, ...   validator homes
     gamma-0/, ...       executor homes, here for an external rollup named gamma
     full0/, ...         full node homes
@@ -107,7 +107,7 @@ def write_network(
     (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
     (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
     (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
-    for account in network.accounts:
+    for account in (*network.accounts, *network.stake_accounts):
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
 
 

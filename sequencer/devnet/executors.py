@@ -54,7 +54,7 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
     return tuple(
         ExecutorSpec(
             config,
-            NodeKeys(None, None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
+            NodeKeys((), None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
         )
         for config in sorted(configs, key=lambda config: config.name)
     )

@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from sequencer.api.results import DevAccount
-from sequencer.crypto.signatures import SCHEME, Ed25519Signer
-from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state
+from sequencer.crypto.signatures import SCHEME
+from sequencer.devnet.accounts import make_accounts, make_fee_balances, make_rollup_state, make_stake_accounts
 from sequencer.devnet.allocations import allocate
 from sequencer.devnet.executors import ExecutorConfig, ExecutorSpec, generate_executors, make_default_executors
 from sequencer.devnet.parameters import override_parameters
@@ -24,6 +24,7 @@ from sequencer.errors import LocalError
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
+from sequencer.node.key_sets import KeySet
 from sequencer.plugins import load_vm
 from sequencer.types.genesis import ANVIL_VM, Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
@@ -67,6 +68,8 @@ class NetworkSpec:
     accounts: tuple[DevAccount, ...]
     executors: tuple[ExecutorSpec, ...] = ()
     """Executors of all external rollups, sorted by name."""
+    stake_accounts: tuple[DevAccount, ...] = ()
+    """The account that owns each validator's stake, in genesis order."""
 
 
 def generate_network(
@@ -84,8 +87,9 @@ def generate_network(
         raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
     root = secrets.token_bytes(32) if config.seed is None else derive_secret(b"", f"seed {config.seed}")
     names = names or [f"val{index}" for index in range(config.validators)]
-    keys = tuple(_make_keys(root, name) for name in names)
+    keys = tuple(make_validator_keys(root, name) for name in names)
     accounts = make_accounts(lambda label: derive_secret(root, label))
+    owners = make_stake_accounts(names, lambda label: derive_secret(root, label))
     if executor_configs is None:
         executor_configs = [
             entry for rollup in parse_rollups(config.rollups) for entry in make_default_executors(rollup)
@@ -100,16 +104,16 @@ def generate_network(
         name=config.name,
         time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
-        validators=tuple(map(_make_validator, names, keys)),
+        validators=tuple(map(_make_validator, names, keys, owners)),
         rollups=_make_rollups(config, accounts, funded, executors),
-        fee_balances=make_fee_balances(accounts, [*funded, *gateways]),
+        fee_balances=make_fee_balances((*accounts, *owners), [*funded, *gateways]),
         parameters=override_parameters(parameters, config.parameters),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
     genesis.verify()
     verify_genesis_assets(genesis)
-    return NetworkSpec(genesis, keys, accounts, executors)
+    return NetworkSpec(genesis, keys, accounts, executors, owners)
 
 
 def derive_secret(root: bytes, label: str) -> bytes:
@@ -120,18 +124,28 @@ def derive_secret(root: bytes, label: str) -> bytes:
 def make_full_node_keys(seed: int | None, name: str) -> NodeKeys:
     """Generate a full node's only key, its libp2p identity."""
     root = secrets.token_bytes(32) if seed is None else derive_secret(b"", f"seed {seed}")
-    return NodeKeys(None, None, None, derive_secret(root, f"{name} open"))
+    return NodeKeys((), None, None, derive_secret(root, f"{name} open"))
 
 
-def _make_keys(root: bytes, name: str) -> NodeKeys:
-    return NodeKeys(*(derive_secret(root, f"{name} {role}") for role in ("vote", *VALIDATOR_HOSTS)))
+def make_validator_keys(root: bytes, name: str) -> NodeKeys:
+    """Derive a validator's first key set and its host keys from a root secret."""
+    key_set = KeySet.generate(lambda role: derive_secret(root, f"{name} {role}"))
+    votes, data, public = (derive_secret(root, f"{name} {role}") for role in VALIDATOR_HOSTS)
+    return NodeKeys((key_set,), votes, data, public)
 
 
-def _make_validator(name: str, keys: NodeKeys) -> GenesisValidator:
-    assert keys.consensus is not None
-    hosts = compute_peer_ids(keys)
+def _make_validator(name: str, keys: NodeKeys, account: DevAccount) -> GenesisValidator:
+    (key_set,), hosts = keys.key_sets, compute_peer_ids(keys)
     return GenesisValidator(
-        name, Ed25519Signer(keys.consensus).public_key, 1, hosts["votes"], hosts["data"], hosts["open"]
+        name,
+        key_set.public_key,
+        1,
+        hosts["votes"],
+        hosts["data"],
+        hosts["open"],
+        account.address,
+        key_set.l1_address,
+        key_set.encryption_key,
     )
 
 

@@ -41,11 +41,11 @@ def make_ready(
         "chain_id": "0x" + genesis.chain_id.hex(),
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
-        "validators": [node for home, node in nodes if home.keys.consensus is not None],
+        "validators": [node for home, node in nodes if home.keys.is_validator],
         "executors": [
             {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
         ],
-        "full_nodes": [node for home, node in nodes if home.keys.consensus is None and not home.config.executor.rollup],
+        "full_nodes": [node for home, node in nodes if not home.keys.is_validator and not home.config.executor.rollup],
         "accounts": [
             {
                 "name": account.name,

@@ -24,6 +24,7 @@ DurabilityName: TypeAlias = Literal["fsync", "os"]
 
 BEHAVIOURS = ("false-attestations",)
 """Byzantine behaviours that a devnet executor can be given."""
+MAX_SEEDS = 128
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
 
 
@@ -36,17 +37,22 @@ class P2pConfig:
     "0.0.0.0:PORT" selects all IPv4 interfaces, and "[::]:PORT" all IPv4 and IPv6 interfaces. Port 0 picks free ports.
     """
     advertise: HostPort | None = field(default=None, metadata={"role": "validator"})
-    """The address at which others reach this validator. The node never binds it, but publishes it in `seq_validators`
-    for operators to copy into their `p2p.peers`.
+    """The address at which others reach this validator. The node never binds it. It appears in `seq_validators`, and
+    `sequencer stake set-keys` registers it on the chain.
     """
     gossip: bool = True
     """Whether the node publishes and receives transactions by gossip."""
     allowed_peer_ids: tuple[str, ...] = ()
     """Peers, typically executors, that are exempt from the connection limits and are served first."""
     peers: dict[str, HostPort] = field(default_factory=dict)
-    """The validators to dial, as NAME = "HOST:PORT". Host names are resolved at each dial. A validator lists the first
-    port of the others, and also accepts connections from those that it does not list. A full node or executor lists the
-    public port (the first port + 2) of the validators that it follows.
+    """The genesis validators to dial, as NAME = "HOST:PORT". Host names are resolved at each dial. A validator lists
+    the first port of the others, and also accepts connections from those that it does not list. A full node or executor
+    lists the public port (the first port + 2) of the validators that it follows. Validators that join later register
+    their addresses on the chain.
+    """
+    seeds: dict[str, HostPort] = field(default_factory=dict)
+    """Further nodes to follow, as PEER_ID = "HOST:PORT" of their public host. A new node needs one if the genesis
+    validators have all left. An entry for a validator overrides the address that it has registered.
     """
     limits: PeerLimits = field(default_factory=PeerLimits)
     """Limits on peers that are neither validators nor allowed peers. An IPv6 /64 counts as one address."""
@@ -55,6 +61,15 @@ class P2pConfig:
         for peer_id in self.allowed_peer_ids:
             if not is_peer_id(peer_id):
                 raise ValueError(f"allowed_peer_ids: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+        if len(self.seeds) > MAX_SEEDS:
+            raise ValueError(f"seeds: expected at most {MAX_SEEDS} entries")
+        for peer_id, address in self.seeds.items():
+            if not is_peer_id(peer_id):
+                raise ValueError(f"seeds: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+            try:
+                address.check(1, is_dialed=True)
+            except ValueError as error:
+                raise ValueError(f"seeds.{peer_id}: {error}") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +152,7 @@ class NodeConfig:
     """The contents of `config.toml`."""
 
     name: Annotated[str, Meta(min_length=1, max_length=64)]
-    """The node's name. For a validator, this must be its name in the genesis."""
+    """The node's name. A validator has this name in the genesis, or registers it with its keys."""
     p2p: P2pConfig = field(default_factory=P2pConfig)
     """Connections to other nodes."""
     rpc: RpcConfig = field(default_factory=RpcConfig)

@@ -4,6 +4,9 @@
     genesis.bin           the canonical encoding of the genesis
     chain_id              the network that the keys and data belong to, which exposes a replaced genesis
     keys/consensus.pem    signs proposals, votes and batches (validators only)
+    keys/l1.pem           signs checkpoints for the L1 contract (validators only)
+    keys/encryption.pem   the key to which clients encrypt (validators only)
+    keys/1/, keys/2/      later sets of those three keys, added by `sequencer stake set-keys`
     keys/p2p-votes.pem    identifies the libp2p host for votes (validators only)
     keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
     keys/p2p-open.pem     identifies the public libp2p host
@@ -23,7 +26,7 @@ import json
 import os
 import stat
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from p2p.addresses import HostPort, compute_peer_id
@@ -34,6 +37,7 @@ from sequencer.errors import DecodeError, LocalError
 from sequencer.keys import read_key, write_key
 from sequencer.node.config import NodeConfig, Role
 from sequencer.node.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
+from sequencer.node.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.store.disk import Disk
 from sequencer.store.node_store import initialize_store
 from sequencer.types.genesis import ANVIL_VM, Genesis
@@ -43,13 +47,12 @@ GENESIS_FILE = "genesis.bin"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
 KEY_FILES = {
-    "consensus": "consensus.pem",
     "votes": "p2p-votes.pem",
     "data": "p2p-data.pem",
     "open": "p2p-open.pem",
     "executor": "executor.pem",
 }
-"""The file name for each field of `NodeKeys`."""
+"""The file name for each seed in `NodeKeys`."""
 VALIDATOR_HOSTS = ("votes", "data", "open")
 """A validator's libp2p hosts, in the order of their consecutive ports."""
 MAX_FILE_BYTES = 32 << 20
@@ -69,11 +72,17 @@ class HomeError(LocalError):
 class NodeKeys:
     """A node's private keys as 32-byte seeds. `votes`, `data` and `open` identify its libp2p hosts."""
 
-    consensus: bytes | None
+    key_sets: tuple[KeySet, ...]
+    """A validator's signing keys, oldest first."""
     votes: bytes | None
     data: bytes | None
     open: bytes
     executor: bytes | None = None
+
+    @property
+    def is_validator(self) -> bool:
+        """Whether the node can serve in a committee. It may be a candidate or have left."""
+        return bool(self.key_sets)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +95,8 @@ class Home:
     genesis: Genesis
     accounts: tuple[DevAccount, ...] | None
     """Development accounts, or None outside a devnet."""
+    passphrase: bytes | None = field(default=None, repr=False)
+    """Decrypts the key sets that are added while the node runs."""
 
 
 def write_home(
@@ -102,7 +113,7 @@ def write_home(
     Raises:
         LocalError: The settings are invalid, or `path` already contains a home.
     """
-    role: Role = "validator" if keys.consensus else "executor" if keys.executor else "full node"
+    role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
     text = render_config(config, role).encode(errors="surrogateescape")
     _parse_config(text, role, genesis, is_devnet=accounts is not None)
     _check_path_length(path)
@@ -110,15 +121,17 @@ def write_home(
         raise LocalError(f"{path} is already a node home; choose another directory")
     (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
     path.chmod(0o700)
-    for key, seed in asdict(keys).items():
-        if seed is not None:
+    for key in KEY_FILES:
+        if (seed := getattr(keys, key)) is not None:
             write_key(get_key_path(path, key), seed, passphrase)
+    for number, key_set in enumerate(keys.key_sets):
+        (add_key_set if number else write_key_set)(path / KEY_DIRECTORY, key_set, passphrase)
     Disk().sync_directory(path / KEY_DIRECTORY)
     Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
     Disk().replace(path / CHAIN_ID_FILE, f"0x{genesis.chain_id.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
-    if keys.consensus is not None:
+    if keys.is_validator:
         # Creating the vote log now lets the node distinguish a lost log from a first start (D1).
         initialize_store(path, genesis.header.digest, Disk())
     Disk().replace(path / CONFIG_FILE, text)  # Written last, because its presence marks the home as complete.
@@ -152,14 +165,14 @@ def read_home(path: Path, passphrase: bytes | None = None) -> Home:
         LocalError: Another file is missing or invalid.
     """
     config, genesis = read_config(path)
-    return Home(path, config, _read_keys(path, passphrase), genesis, _read_accounts(path / ACCOUNTS_FILE))
+    return Home(path, config, _read_keys(path, passphrase), genesis, _read_accounts(path / ACCOUNTS_FILE), passphrase)
 
 
 def get_role(home: Path) -> Role:
     """Return the role that a home's key files give it, or raise `HomeError` if it has no keys."""
     if not (home / KEY_DIRECTORY).is_dir():
         raise HomeError(home / KEY_DIRECTORY, "the directory is missing; restore the node's keys", "no_keys")
-    if any(get_key_path(home, key).exists() for key in ("consensus", "votes")):
+    if list_key_sets(home / KEY_DIRECTORY) or get_key_path(home, "votes").exists():
         return "validator"
     return "executor" if get_key_path(home, "executor").exists() else "full node"
 
@@ -198,7 +211,7 @@ def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
 def get_p2p_addresses(home: Home) -> dict[str, HostPort]:
     """Return the listen address of each of the node's libp2p hosts, by role."""
     listen = home.config.p2p.listen
-    return {"open": listen} if home.keys.consensus is None else get_validator_hosts(listen)
+    return get_validator_hosts(listen) if home.keys.is_validator else {"open": listen}
 
 
 def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
@@ -266,17 +279,19 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
 
 
 def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> None:
-    if (role == "validator") != (config.name in validators):
-        problem = f"validators, and only they, use the names in the genesis ({', '.join(validators)})"
+    if role != "validator" and config.name in validators:
+        problem = f"only validators use the names in the genesis ({', '.join(validators)})"
         raise ConfigError("name", f"{problem}; got {config.name!r} for the role {role!r}")
     others = [name for name in validators if name != config.name]
     for name in config.p2p.peers:
         if name not in others:
-            raise ConfigError(f"p2p.peers.{name}", f"expected another validator's name ({', '.join(others) or 'none'})")
+            raise ConfigError(
+                f"p2p.peers.{name}", f"expected another genesis validator's name ({', '.join(others) or 'none'})"
+            )
     if not set(config.devnet.accomplices) <= set(others):
         raise ConfigError("devnet.accomplices", f"expected other validators' names ({', '.join(others) or 'none'})")
-    if role != "validator" and not config.p2p.peers:
-        raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT"')
+    if config.name not in validators and not (config.p2p.peers or config.p2p.seeds):
+        raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT", or a seed peer')
 
 
 def _check_addresses(config: NodeConfig, port_count: int) -> None:
@@ -310,9 +325,13 @@ def _read(path: Path) -> bytes:
 
 
 def _read_keys(home: Path, passphrase: bytes | None) -> NodeKeys:
+    is_validator = get_role(home) == "validator"
+    directories = (list_key_sets(home / KEY_DIRECTORY) or [home / KEY_DIRECTORY]) if is_validator else []
+    key_sets = tuple(read_key_set(directory, passphrase) for directory in directories)
+    required = VALIDATOR_HOSTS if is_validator else ("open",)
     paths = {role: get_key_path(home, role) for role in KEY_FILES}
-    seeds = {role: read_key(path, passphrase) for role, path in paths.items() if role == "open" or path.exists()}
-    return NodeKeys(seeds.get("consensus"), seeds.get("votes"), seeds.get("data"), seeds["open"], seeds.get("executor"))
+    seeds = {role: read_key(path, passphrase) for role, path in paths.items() if role in required or path.exists()}
+    return NodeKeys(key_sets, seeds.get("votes"), seeds.get("data"), seeds["open"], seeds.get("executor"))
 
 
 def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:

@@ -10,7 +10,7 @@ A lane is one validator's hash chain of batches. The vote log is a validator's w
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
@@ -75,15 +75,14 @@ class WireSignature(NamedTuple):
 class WireRecorder:
     """Logs every proposal, vote and batch signature as it arrives, before verification."""
 
-    def __init__(self, log: FilteringBoundLogger, names: Sequence[str]) -> None:
+    def __init__(self, log: FilteringBoundLogger) -> None:
         self._log = log
-        self._names = names
 
-    def record(self, sender: ValidatorIndex, message: PeerMessage) -> None:
+    def record(self, peer: str, sender: ValidatorIndex, message: PeerMessage) -> None:
         for signed in extract_signatures(sender, message):
             self._log.info(
                 "signature_received",
-                peer=self._names[sender],
+                peer=peer,
                 signer=signed.signer,
                 kind=signed.kind.name,
                 epoch=signed.epoch,

@@ -28,7 +28,7 @@ from structlog.typing import FilteringBoundLogger
 from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
-from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.interop.faulty_executor import falsify_votes
@@ -43,14 +43,11 @@ from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import GossipBatcher
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home import Home, check_storage
-from sequencer.node.identity import (
-    find_executor_identity,
-    find_validator_index,
-    get_peer_addresses,
-    make_network_config,
-)
+from sequencer.node.identity import check_validator_keys, find_executor_identity, make_network_config
+from sequencer.node.key_watcher import watch_key_sets
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
+from sequencer.node.peer_directory import PeerDirectory
 from sequencer.node.publisher import Publisher
 from sequencer.node.router import MessageRouter
 from sequencer.node.rpc_backend import NodeBackend
@@ -64,7 +61,6 @@ from sequencer.rpc.server import serve_rpc
 from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions
 from sequencer.types.genesis import Genesis
-from sequencer.types.private_keys import PrivateKeys
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -111,11 +107,11 @@ async def run_node(
         StoreError: A disk operation failed.
         InvariantViolation: The node detected an internal inconsistency.
     """
-    index = find_validator_index(home)
+    check_validator_keys(home)
     check_storage(home.path)
     check_client(home)
-    rpc = _fit_file_limit(home, is_validator=index is not None)
-    store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=index is not None))
+    rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
+    store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=home.keys.is_validator))
     with ExitStack() as stack:
         stack.callback(store.close)
         log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
@@ -124,10 +120,11 @@ async def run_node(
         recorder = None
         if home.config.validator.record_wire:
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
-            recorder = WireRecorder(wire_log, [validator.name for validator in home.genesis.validators])
+            recorder = WireRecorder(wire_log)
         try:
             replica = await _load_replica(home, store)
-            network = make_network(replace(make_network_config(home, index), log_warning=log.warning))
+            network_config = make_network_config(home, replica.membership.validators)
+            network = make_network(replace(network_config, log_warning=log.warning))
             await _run_services(home, rpc, store, replica, network, log, recorder, get_time_ns, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
@@ -146,8 +143,8 @@ def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     rpc, p2p = home.config.rpc, home.config.p2p
     reserved = count_reserved_descriptors(
         hosts=3 if is_validator else 1,
-        validators=len(home.genesis.validators),
-        other_peers=p2p.limits.max_peers + len(p2p.allowed_peer_ids),
+        validators=2 * len(home.genesis.validators),  # The membership includes validators that join or leave.
+        other_peers=p2p.limits.max_peers + len(p2p.allowed_peer_ids) + len(p2p.seeds),
     )
     connections = fit_rpc_connections(rpc.limits.max_connections, reserved)
     return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
@@ -175,7 +172,7 @@ async def _load_replica(home: Home, store: NodeStore) -> Replica:
     executor = find_executor_identity(home)
     config = ReplicaConfig(
         home.genesis,
-        () if home.keys.consensus is None else (PrivateKeys(Ed25519Signer(home.keys.consensus)),),
+        tuple(keys.to_private_keys() for keys in home.keys.key_sets),
         verify_ed25519,
         home.config.validator.lane,
         home.config.p2p.gossip,
@@ -203,11 +200,12 @@ async def _run_services(
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
     gossip = GossipBatcher(network)
     verdicts = make_verdict_gossip(home, network)
-    is_validator = home.keys.consensus is not None
+    directory = PeerDirectory(home)
     router = MessageRouter(
         network,
         genesis,
-        is_validator=is_validator,
+        directory=directory,
+        membership=replica.membership,
         is_item_wanted=replica.wants_gossiped_item,
         is_worth_gossiping=replica.is_worth_gossiping,
         followers=followers,
@@ -240,7 +238,7 @@ async def _run_services(
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
-        peer_addresses=get_peer_addresses(home),
+        locate=directory.locate,
     )
     evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
@@ -258,6 +256,8 @@ async def _run_services(
                 )
             )
         for task in (
+            router.probe_peers,
+            partial(watch_key_sets, home, driver.inbox.put_nowait, log),
             gossip.run,
             verdicts.run,
             partial(followers.run, publisher),

@@ -1,8 +1,12 @@
-"""Translate between the network's peer names and bytes and the replica's validator indices and messages.
+"""Translate between the network's peer names and bytes and the replica's validator ids and messages.
 
 Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's inbox.
 Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable message
 is banned (G4).
+
+The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
+uses the `open` channel. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
+It notices that by asking for epoch changes on the `open` channel (E6).
 
 Executors are dedicated nodes that run an external rollup in place of the validators.
 """
@@ -11,7 +15,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
 
 import trio
 from structlog.typing import FilteringBoundLogger
@@ -23,8 +28,11 @@ from p2p.network import (
     MessageArrived,
     Network,
     NetworkEvent,
+    OpenPeerDown,
+    OpenPeerUp,
     PeerDown,
     PeerUp,
+    RemotePeer,
     Source,
     ValidationResult,
 )
@@ -34,6 +42,7 @@ from sequencer.node.follower_server import FollowerServer
 from sequencer.node.gossip import check_envelope
 from sequencer.node.inbox import Inbox
 from sequencer.node.logs import WireRecorder
+from sequencer.node.peer_directory import PeerDirectory
 from sequencer.node.peer_limiter import PeerLimiter
 from sequencer.node.verdict_gossip import VerdictValidator
 from sequencer.types.epoch_change import Membership
@@ -48,18 +57,38 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem
 from sequencer.types.peer_messages import (
     Channel,
+    EpochChanges,
+    GetEpochChanges,
     PeerMessage,
     decode_message,
     encode_message,
     get_channel,
     peek_message_type,
 )
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.primitives import ValidatorId
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
+PROBE_SECONDS = 2.0
+"""The interval at which a validator asks the peers outside its mesh whether its epoch has ended."""
+
+
+@dataclass(slots=True)
+class _PeerState:
+    """The connections to a validator or seed peer."""
+
+    id: ValidatorId
+    is_mesh_up: bool = False
+    is_open_up: bool = False
+    is_followed: bool = False
+    """Whether the `open` channel may serve as the route while the mesh is down."""
+    is_probed: bool = False
+    """Whether the response to a probe is outstanding."""
+    route: Literal["mesh", "open"] | None = None
+    limiter: PeerLimiter | None = None
+    """Set while there is a route."""
 
 
 class MessageRouter:
@@ -72,7 +101,8 @@ class MessageRouter:
         network: Network,
         genesis: Genesis,
         *,
-        is_validator: bool,
+        directory: PeerDirectory,
+        membership: Membership,
         is_item_wanted: Callable[[bytes], bool],
         is_worth_gossiping: Callable[[CheckedItem], bool],
         followers: FollowerServer,
@@ -81,9 +111,7 @@ class MessageRouter:
     ) -> None:
         self.counters: Counter[str] = Counter()
         self._network = network
-        self._names = [validator.name for validator in genesis.validators]
-        self._indices = {name: index for index, name in enumerate(self._names)}
-        self._is_validator = is_validator
+        self._directory = directory
         self._item_rules = genesis.item_rules
         self._is_item_wanted = is_item_wanted
         self._is_worth_gossiping = is_worth_gossiping
@@ -91,30 +119,70 @@ class MessageRouter:
         self._followers = followers
         self._log = log
         self._recorder = recorder
-        self._limiters: dict[str, PeerLimiter] = {}
+        self._peers: dict[str, _PeerState] = {}
         self._banned: set[str] = set()
         """Banned peers that have not reconnected. Their messages that are still queued are dropped."""
-
-    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
-        """Queue a message for one validator. It is dropped if the peer is down or its queue is full."""
-        if self._is_sendable(message):
-            name, channel, payload = self._names[peer], self._get_channel_name(message), encode_message(message)
-            if name in self._limiters:
-                self._limiters[name].on_sent(message, len(payload), trio.current_time())
-            if not self._network.send(name, channel, payload):
-                self.counters[f"{channel}_not_sent"] += 1
-
-    def broadcast(self, message: PeerMessage) -> None:
-        """Queue a message for every other validator, encoded once."""
-        if self._is_sendable(message):
-            self._network.broadcast(self._get_channel_name(message), encode_message(message))
-
-    def ban(self, peer: ValidatorIndex, reason: str) -> None:
-        """Disconnect a validator that violated the protocol, and reject it for `BAN_SECONDS`."""
-        self._ban(self._names[peer], reason)
+        self._set_membership(membership)
 
     def update_membership(self, membership: Membership) -> None:
         """Connect to the validators of the current and neighbouring epochs, and disconnect from all others (E6)."""
+        self._network.set_peers(self._set_membership(membership))
+
+    def _set_membership(self, membership: Membership) -> tuple[RemotePeer, ...]:
+        remotes = self._directory.select_peers(membership.validators)
+        self._membership = membership
+        self._names = {peer: remote.name for peer, remote in remotes.items()}
+        for name, state in tuple(self._peers.items()):
+            if self._names.get(state.id) != name:
+                state.is_mesh_up = state.is_open_up = False
+                self._update_route(name)
+                self._followers.on_disconnected(name)
+                self._banned.discard(name)
+                del self._peers[name]
+        self._is_following = membership.index is None
+        for peer, name in self._names.items():
+            self._peers.setdefault(name, _PeerState(peer))
+            self._update_route(name)
+        return tuple(remotes.values())
+
+    def _update_route(self, name: str) -> None:
+        """Choose the peer's route. The replica sees a change of route as a reconnection."""
+        state = self._peers[name]
+        state.is_followed = state.is_open_up and not state.is_mesh_up and (state.is_followed or self._is_following)
+        route: Literal["mesh", "open"] | None = "mesh" if state.is_mesh_up else "open" if state.is_followed else None
+        if route == state.route:
+            return
+        if state.route is not None:
+            self._inbox.put_nowait(PeerDisconnected(state.id))
+        state.route, state.limiter = route, None
+        if route is None:
+            self._log.warning("peer_disconnected", peer=name)
+        else:
+            state.limiter = PeerLimiter(self.counters, len(self._names))
+            self._log.info("peer_connected", peer=name, route=route)
+            self._inbox.put_nowait(PeerConnected(state.id))
+
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
+        """Queue a message for one peer. It is dropped if the peer is down or its queue is full."""
+        name = self._names.get(peer, "")
+        state = self._peers.get(name)
+        if state is not None and state.route == "open" and not self._followers.is_request(type(message)):
+            return  # A node accepts only requests from its followers.
+        channel = "open" if state is not None and state.route == "open" else _get_mesh_channel(message)
+        payload = encode_message(message)
+        if state is not None and state.limiter is not None:
+            state.limiter.on_sent(message, len(payload), trio.current_time())
+        if not self._network.send(name, channel, payload):
+            self.counters[f"{channel}_not_sent"] += 1
+
+    def broadcast(self, message: PeerMessage) -> None:
+        """Queue a message for every validator in the mesh, encoded once."""
+        self._network.broadcast(_get_mesh_channel(message), encode_message(message))
+
+    def ban(self, peer: ValidatorId, reason: str) -> None:
+        """Disconnect a peer that violated the protocol, and reject it for `BAN_SECONDS`."""
+        if peer in self._names:
+            self._ban(self._names[peer], reason)
 
     def _ban(self, name: str, reason: str) -> None:
         if name in self._banned:
@@ -124,19 +192,19 @@ class MessageRouter:
         self._log.warning("peer_banned", peer=name, seconds=BAN_SECONDS, reason=reason)
         self._network.ban(name, BAN_SECONDS)
 
-    def _is_sendable(self, message: PeerMessage) -> bool:
-        # Validators accept only requests from a full node.
-        return self._is_validator or self._followers.is_request(type(message))
-
-    def _get_channel_name(self, message: PeerMessage) -> ChannelName:
-        if not self._is_validator:
-            return "open"
-        return "votes" if get_channel(message) is Channel.VOTES else "data"
-
     async def run(self, inbox: Inbox, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run the network, with this router as its event handler, until cancelled."""
         self._inbox = inbox
         await self._network.run(self, task_status=task_status)
+
+    async def probe_peers(self) -> None:
+        """Ask each peer that is connected but has no route for the end of this node's epoch, until cancelled."""
+        while True:
+            await trio.sleep(PROBE_SECONDS)
+            payload = encode_message(GetEpochChanges(self._membership.committee.epoch))
+            for name, state in self._peers.items():
+                if state.is_open_up and state.route is None:
+                    state.is_probed = self._network.send(name, "open", payload)
 
     def has_capacity(self, source: Source) -> bool:
         return self._inbox.has_capacity(is_bulk=source in _BULK_SOURCES)
@@ -146,15 +214,18 @@ class MessageRouter:
 
     def on_event(self, event: NetworkEvent) -> None:
         match event:
-            case PeerUp(name):
-                self._banned.discard(name)
-                self._limiters[name] = PeerLimiter(self.counters, len(self._indices) - 1)
-                self._log.info("peer_connected", peer=name)
-                self._inbox.put_nowait(PeerConnected(self._indices[name]))
-            case PeerDown(name):
-                del self._limiters[name]
-                self._log.warning("peer_disconnected", peer=name)
-                self._inbox.put_nowait(PeerDisconnected(self._indices[name]))
+            case PeerUp(name) | PeerDown(name) if name in self._peers:
+                self._peers[name].is_mesh_up = isinstance(event, PeerUp)
+                if isinstance(event, PeerUp):
+                    self._banned.discard(name)
+                self._update_route(name)
+            case OpenPeerUp(name) | OpenPeerDown(name) if name in self._peers:
+                self._peers[name].is_open_up = isinstance(event, OpenPeerUp)
+                if isinstance(event, OpenPeerUp):
+                    self._banned.discard(name)
+                else:
+                    self._followers.on_disconnected(name)
+                self._update_route(name)
             case MessageArrived():
                 self._receive(event)
             case FollowerUp(name):
@@ -197,34 +268,47 @@ class MessageRouter:
             self.counters["messages_from_banned"] += 1
             return
         try:
-            message = self._decode(event)
+            self._dispatch(event)
         except PeerError as error:
             self._ban(event.name, str(error))
-            return
-        if message is None:
-            return
-        self.counters[f"{event.channel}_received"] += 1
-        sender = self._indices.get(event.name)
-        if sender is None:
-            self._followers.receive(event.name, message)
-            return
-        if self._recorder is not None:
-            self._recorder.record(sender, message)
-        self._inbox.put_nowait(MessageReceived(sender, message))
 
-    def _decode(self, event: MessageArrived) -> PeerMessage | None:
-        """Return the decoded message, or None if it was filtered out. Raises `PeerError` if it is malformed."""
-        limiter = self._limiters.get(event.name)
-        kind = peek_message_type(event.payload)
-        if limiter is not None and not limiter.admit(kind, trio.current_time()):
-            return None
-        if event.name not in self._indices and not self._followers.is_request(kind):
-            self._followers.reject(event.name)
-            return None
+    def _dispatch(self, event: MessageArrived) -> None:
+        """Filter a message by its type, then decode and deliver it. Raises `PeerError` if it is malformed."""
+        state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.channel == "open"
+        if is_open and self._followers.is_request(kind):
+            self._followers.receive(event.name, self._decode(event))
+        elif state is None:
+            if is_open:
+                self._followers.reject(event.name)
+        elif is_open and state.is_probed and kind is EpochChanges:
+            state.is_probed = False
+            self._on_probe_response(event.name, state, self._decode(event))
+        elif state.limiter is None or is_open != (state.route == "open"):
+            self.counters["messages_off_route"] += 1
+        elif state.limiter.admit(kind, trio.current_time()):
+            message = self._decode(event)
+            if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
+                self._recorder.record(event.name, index, message)
+            self._inbox.put_nowait(MessageReceived(state.id, message))
+
+    def _on_probe_response(self, name: str, state: _PeerState, message: PeerMessage) -> None:
+        """Follow a peer that is in a later epoch. The replica verifies its proofs and then starts to sync."""
+        if isinstance(message, EpochChanges) and message.changes:
+            state.is_followed = True
+            self._update_route(name)
+            self._inbox.put_nowait(MessageReceived(state.id, message))
+
+    def _decode(self, event: MessageArrived) -> PeerMessage:
         # The open channel carries a subset of the data channel's message types.
         channel = Channel.VOTES if event.channel == "votes" else Channel.DATA
         try:
-            return decode_message(event.payload, channel)
+            message = decode_message(event.payload, channel)
         except DecodeError:
             self.counters["messages_undecodable"] += 1
             raise
+        self.counters[f"{event.channel}_received"] += 1
+        return message
+
+
+def _get_mesh_channel(message: PeerMessage) -> ChannelName:
+    return "votes" if get_channel(message) is Channel.VOTES else "data"

@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from sequencer.replica.replica import Replica
     from sequencer.store.block_reader import BlockReader, TransactionRow
     from sequencer.types.commitment import CommitmentCertificate
+    from sequencer.types.committee import Validator
     from sequencer.types.cross_rollup import MessageDelivery
     from sequencer.types.evidence import Evidence
     from sequencer.types.executed import ExecutedBlock
@@ -97,10 +98,10 @@ class NodeBackend:
         durability: str,
         executes: RollupId | None,
         accounts: Sequence[DevAccount] | None,
-        peer_addresses: dict[str, str] | None = None,
+        locate: Callable[[Validator], dict[str, str]] = lambda validator: {},
         get_dial_errors: Callable[[], dict[str, str]] = dict,
     ) -> None:
-        self.peer_addresses = peer_addresses or {}
+        self._locate = locate
         self._name = name
         self._get_dial_errors = get_dial_errors
         self._genesis = genesis
@@ -172,6 +173,11 @@ class NodeBackend:
             executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
             rollups=describe_rollups(self._genesis, self._replica.engine, height),
         )
+
+    @property
+    def peer_addresses(self) -> dict[str, str]:
+        validators = self._replica.membership.validators
+        return {peer_id: address for each in validators for peer_id, address in self._locate(each).items()}
 
     def _describe_dial_errors(self) -> str:
         return ". ".join(f"cannot connect to {name}: {reason}" for name, reason in self._get_dial_errors().items())

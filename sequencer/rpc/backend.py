@@ -85,8 +85,9 @@ class BlockRecord:
 class RpcBackend(Protocol):
     """The queries that a node must support. Any of them may raise `UnavailableError`."""
 
-    peer_addresses: dict[str, str]
-    """The multiaddresses of the validators' hosts that this node knows, by peer id."""
+    @property
+    def peer_addresses(self) -> dict[str, str]:
+        """The multiaddresses of the validators' hosts that this node knows, by peer id."""
 
     @property
     def genesis(self) -> Genesis:

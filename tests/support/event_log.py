@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import trio
 
-from p2p.network import EventHandler, GossipArrived, NetworkEvent, Source, ValidationResult
+from p2p.network import EventHandler, GossipArrived, NetworkEvent, OpenPeerDown, OpenPeerUp, Source, ValidationResult
 
 
 class EventLog(EventHandler):
     def __init__(self) -> None:
         self.log: list[NetworkEvent] = []
+        self.open_peers: set[str] = set()
+        """The known peers whose `open` channel is up. Their up and down events are not in `log`."""
         self._paused: set[Source] = set()
         self._changed = trio.lowlevel.ParkingLot()
 
     def on_event(self, event: NetworkEvent) -> None:
-        self.log.append(event)
+        if isinstance(event, OpenPeerUp):
+            self.open_peers.add(event.name)
+        elif isinstance(event, OpenPeerDown):
+            self.open_peers.remove(event.name)
+        else:
+            self.log.append(event)
         self._changed.unpark_all()
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:

@@ -94,7 +94,7 @@ class NodeCluster:
         """Create and start a full node that follows all validators."""
         seed = hashlib.sha256(name.encode()).digest()
         write_home(
-            self.get_home(name), replace(self._full_node, name=name), NodeKeys(None, None, None, seed), self.genesis
+            self.get_home(name), replace(self._full_node, name=name), NodeKeys((), None, None, seed), self.genesis
         )
         await self.start(name)
 

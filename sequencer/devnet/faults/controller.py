@@ -165,6 +165,6 @@ class FaultController:
 
 
 def _get_role(home: Home) -> str:
-    if home.keys.consensus is not None:
+    if home.keys.is_validator:
         return "validator"
     return "executor" if home.config.executor.rollup else "full_node"

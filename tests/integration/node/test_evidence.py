@@ -31,7 +31,7 @@ VIEW_AHEAD = 10
 async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Network:
     """Join the network with val3's identity but no replica, and wait for all honest validators to connect."""
     home = read_home(cluster.get_home(BYZANTINE))
-    network = cluster.hub.create(make_network_config(home, 3))
+    network = cluster.hub.create(make_network_config(home))
     await nursery.start(network.run, EventLog())
     await wait_until(lambda: set(network.get_statistics().peers_up) >= set(HONEST))
     return network
@@ -39,8 +39,7 @@ async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Netw
 
 def sign_vote(cluster: NodeCluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
     """Return an encoded vote signed by val3."""
-    key = read_home(cluster.get_home(BYZANTINE)).keys.consensus
-    assert key is not None
+    key = read_home(cluster.get_home(BYZANTINE)).keys.key_sets[0].consensus
     message = compute_signing_bytes(cluster.genesis.chain_id, 0, SignatureKind(kind), view, digest)
     return encode_message(Vote(kind, 0, view, digest, Ed25519Signer(key).sign(message)))
 

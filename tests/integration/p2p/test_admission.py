@@ -17,7 +17,6 @@ from p2p.network import (
     FollowerUp,
     MessageArrived,
     NetworkConfig,
-    PeerUp,
 )
 from p2p.protocols import MAX_FOLLOWER_MESSAGE_BYTES, ChannelName
 from tests.support.event_log import EventLog
@@ -98,7 +97,7 @@ async def test_full_host_rejects_untrusted_peers_but_accepts_allowed_peers() -> 
             open=replace(config.open, seed=SEEDS["open"][4], address="/ip4/127.0.0.1/tcp/0"),
         )
         async with run_node(full) as follower:
-            await follower.wait_for_event(PeerUp("node1"))
+            await wait_until(lambda: "node1" in follower.open_peers)
 
 
 async def test_full_node_replaces_an_idle_peer_at_its_own_address() -> None:
@@ -108,7 +107,7 @@ async def test_full_node_replaces_an_idle_peer_at_its_own_address() -> None:
             squatters.start_soon(connect_until_closed, node, "open", bytes([90 + number]) * 32)
         await wait_until(lambda: node.network.get_statistics().untrusted_peers == 2)
         async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
-            await follower.wait_for_event(PeerUp("node1"))
+            await wait_until(lambda: "node1" in follower.open_peers)
             await node.wait_for_count("open_evicted")
         squatters.cancel_scope.cancel()
 
@@ -146,7 +145,7 @@ async def test_full_node_exchanges_messages_on_the_open_channel() -> None:
     async with run_node(create_isolated_validator()) as node:
         name = get_peer(0, "open").peer_id
         async with run_node(create_full_node(node.network.get_listen_addresses())) as follower:
-            await follower.wait_for_event(PeerUp("node1"))
+            await wait_until(lambda: "node1" in follower.open_peers)
             await node.wait_for_event(FollowerUp(name))
             assert follower.network.send("node1", "open", b"question")
             await node.wait_for_event(MessageArrived(name, "open", b"question"))

@@ -65,9 +65,7 @@ async def test_connected_host_is_not_dialed_again(nursery: trio.Nursery, monkeyp
         monkeypatch.setattr(host, "dial", lambda *_: pytest.fail("dialed"))
         with trio.CancelScope() as scope:
             async with trio.open_nursery() as dialing:
-                dialing.start_soon(
-                    Dialer(host, remote, wait_closed, lambda _: False, (1, 1), print, is_fallback=False).run
-                )
+                dialing.start_soon(Dialer(host, remote, wait_closed, lambda _: False, (1, 1), print).run)
                 await wait_all_tasks_blocked()
                 scope.cancel()
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from p2p.network import FollowerUp, GossipArrived, NetworkConfig, PeerUp, RemotePeer
+from p2p.network import FollowerUp, GossipArrived, NetworkConfig, RemotePeer
 from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, get_gossip_topic, get_protocol_id
 from p2p.yamux import INITIAL_WINDOW_BYTES
 from tests.support.p2p_cluster import (
@@ -85,5 +85,5 @@ async def test_js_peer_that_dials_the_node_exchanges_large_messages_and_gossip()
 
 async def test_js_peer_that_the_node_dials_exchanges_large_messages_and_gossip() -> None:
     async with run_js_peer() as address, run_node(make_full_node(create_remote(1, {"open": address}))) as node:
-        await node.wait_for_event(PeerUp("node1"))
+        await wait_until(lambda: "node1" in node.open_peers)
         await exchange_messages_and_gossip(node, "node1")

@@ -98,7 +98,7 @@ async def test_message_stalled_by_backpressure_is_not_a_violation() -> None:
         sent = [b"first" * 100_000, bytes(LIMITS["data"].max_message_bytes)]
         for payload in sent:
             assert first.network.send("node1", "data", payload)
-        stalled = second.network._peers["node0"].get_session("data")
+        stalled = second.network._links["node0"]["data"].peer.get_session("data")
         assert stalled is not None
         await wait_until(lambda: stalled._incoming._receive_window == 0)
         stalled.connection.on_heartbeat(2 * PARTIAL_MESSAGE_SECONDS)
@@ -112,10 +112,9 @@ async def test_sending_an_oversized_message_raises() -> None:
             first.network.send("node1", "votes", bytes(LIMITS["votes"].max_message_bytes + 1))
 
 
-async def test_send_to_an_unknown_peer_or_unused_channel_returns_false() -> None:
+async def test_send_to_an_unknown_peer_returns_false() -> None:
     async with run_cluster(2) as (first, _):
         assert not first.network.send("unknown", "votes", b"x")
-        assert not first.network.send("node1", "open", b"x")
 
 
 async def test_cancellation_during_traffic_stops_all_tasks() -> None:

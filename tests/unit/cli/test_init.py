@@ -10,7 +10,7 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.keys import KeyFileError, read_key
 from sequencer.node.home import compute_peer_ids, read_home
-from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
+from sequencer.node.identity import find_executor_identity, make_network_config
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +31,7 @@ def test_full_node_follows_all_validators_by_default(
     assert init(genesis, tmp_path / "full") == 0
     result = json.loads(capsys.readouterr().out)
     home = read_home(tmp_path / "full")
-    network = make_network_config(home, find_validator_index(home))
+    network = make_network_config(home)
     assert result["follows"] == [peer.name for peer in network.peers] == ["a", "b", "c"]
     assert network.peers[1].open.address == "/ip4/10.0.0.2/tcp/21502"
     assert (network.votes, network.data, home.accounts) == (None, None, None)
@@ -44,7 +44,7 @@ def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_pat
         == 0
     )
     home = read_home(tmp_path / "full")
-    peers = make_network_config(home, None).peers
+    peers = make_network_config(home).peers
     assert [(peer.name, peer.open.address) for peer in peers] == [
         ("a", "/dns/a.example.org/tcp/99"),
         ("c", "/ip4/10.0.0.3/tcp/21502"),

@@ -17,7 +17,6 @@ from sequencer.devnet.load.generator import Phase
 from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import LocalError
 from sequencer.node.home import read_home
-from sequencer.node.identity import find_validator_index
 
 
 @pytest.mark.parametrize(
@@ -60,7 +59,7 @@ def test_validator_without_its_consensus_key_is_not_treated_as_a_full_node(tmp_p
     write_homes(generate_network(DevnetConfig(1, "alpha", None)), tmp_path)
     (tmp_path / "val0" / "keys" / "consensus.pem").unlink()
     with pytest.raises(LocalError, match=r"keys/consensus\.pem"):
-        find_validator_index(read_home(tmp_path / "val0"))
+        read_home(tmp_path / "val0")
 
 
 @pytest.mark.parametrize("seconds", [0.0, -3.0, float("nan"), float("inf")])

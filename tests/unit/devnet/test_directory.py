@@ -18,7 +18,7 @@ from sequencer.keys import KeyFileError
 from sequencer.node.config import DevnetFaultsConfig
 from sequencer.node.config_file import ConfigError, override
 from sequencer.node.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
-from sequencer.node.identity import find_executor_identity, find_validator_index, make_network_config
+from sequencer.node.identity import find_executor_identity, make_network_config
 
 OPTIONS = RunOptions(0, "os", True, (), ())
 PEER_ID = "12D3KooWGXKVpoxHAXg1sRPyz5u3CaD6YZnWRT5Eg3f6zSyxKrjk"
@@ -150,9 +150,8 @@ def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path)
     assert [home.config.name for home in created] == ["val0", "val1", "full0", "full1"]
     full = created[2]
     assert (full.genesis, full.accounts) == (created[0].genesis, created[0].accounts)
-    assert (full.keys.consensus, full.keys.votes, full.keys.data) == (None, None, None)
-    assert find_validator_index(full) is None
-    assert make_network_config(full, None).open.address == get_p2p_addresses(full)["open"].multiaddress
+    assert (full.keys.key_sets, full.keys.votes, full.keys.data) == ((), None, None)
+    assert make_network_config(full).open.address == get_p2p_addresses(full)["open"].multiaddress
 
 
 def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> None:

@@ -56,11 +56,12 @@ def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
     write_homes(spec, tmp_path)
     for validator in spec.genesis.validators:
         home = read_home(tmp_path / validator.name)
-        assert home.keys.consensus is not None
-        assert Ed25519Signer(home.keys.consensus).public_key == validator.public_key
+        (keys,) = home.keys.key_sets
+        assert (keys.l1_address, keys.encryption_key) == (validator.l1_address, validator.encryption_key)
+        assert Ed25519Signer(keys.consensus).public_key == validator.public_key
         hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
         assert compute_peer_ids(home.keys) == hosts
-        assert compute_peer_id(home.keys.consensus) not in hosts.values()
+        assert compute_peer_id(keys.consensus) not in hosts.values()
         assert (home.genesis, home.accounts) == (spec.genesis, spec.accounts)
 
 

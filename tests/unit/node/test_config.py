@@ -70,9 +70,8 @@ def test_bad_configuration_exits_2_with_one_line_that_names_the_setting(
         assert detail in error
 
 
-@pytest.mark.parametrize("text", ["", 'name = "c"'])
-def test_missing_or_unknown_validator_name_is_rejected(home: Path, text: str) -> None:
-    (home / "config.toml").write_text(text)
+def test_missing_name_is_rejected(home: Path) -> None:
+    (home / "config.toml").write_text("")
     with pytest.raises(ConfigError) as caught:
         read_config(home)
     assert caught.value.field == "name"

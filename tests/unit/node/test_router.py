@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from pathlib import Path
 
 import pytest
 import trio
@@ -10,25 +11,27 @@ from structlog import wrap_logger
 from structlog.testing import LogCapture
 from trio.testing import wait_all_tasks_blocked
 
+from p2p.addresses import HostPort
 from p2p.memory import MemoryHub
 from p2p.network import (
     GossipArrived,
-    LocalHost,
     MessageArrived,
-    NetworkConfig,
-    RemoteHost,
-    RemotePeer,
     ValidationResult,
 )
 from sequencer.codec import encode
 from sequencer.devnet.network import DevnetConfig, generate_network
+from sequencer.node.config import NodeConfig, P2pConfig
 from sequencer.node.follower_server import FollowerServer
+from sequencer.node.home import Home, NodeKeys
+from sequencer.node.identity import make_network_config
 from sequencer.node.inbox import MAX_INBOX_BYTES, Inbox
 from sequencer.node.logs import WireRecorder
+from sequencer.node.peer_directory import PeerDirectory
 from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.router import MessageRouter
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.batch import Batch, BatchHeader
+from sequencer.types.epoch_change import Membership
 from sequencer.types.events import (
     ExecutorVotesReceived,
     ItemsGossiped,
@@ -56,19 +59,23 @@ from tests.support.waiting import wait_until
 from tests.unit.node.test_verdict_gossip import EXTERNAL_GENESIS, VOTES, pack
 
 MESSAGE = GetBlockHeaders(bytes(32), 3)
+NETWORK = generate_network(DevnetConfig(2, "alpha", 7))
+VALIDATORS = NETWORK.genesis.committee.validators
 
 
 @pytest.fixture(scope="module")
 def genesis() -> Genesis:
-    return generate_network(DevnetConfig(2, "alpha", 7)).genesis
+    return NETWORK.genesis
 
 
 class RouterHarness:
     """The router of val0, connected to a network endpoint for val1 that the test drives."""
 
     def __init__(self, genesis: Genesis, *, is_validator: bool = True) -> None:
-        hub = MemoryHub()
-        self.own, self.other = hub.create(make_config(0)), hub.create(make_config(1))
+        hub, homes = MemoryHub(), [make_home(genesis, keys) for keys in NETWORK.keys]
+        if not is_validator:
+            homes[0] = make_home(genesis, NodeKeys((), None, None, bytes(32)))
+        self.own, self.other = (hub.create(make_network_config(home, VALIDATORS)) for home in homes)
         self.inbox = Inbox()
         self.is_worth_gossiping = True
         self.other_events = EventLog()
@@ -78,12 +85,13 @@ class RouterHarness:
         self.router = MessageRouter(
             self.own,
             genesis,
-            is_validator=is_validator,
+            directory=PeerDirectory(homes[0]),
+            membership=Membership(NETWORK.genesis.committee, 0 if is_validator else None, VALIDATORS),
             is_item_wanted=lambda item: item != b"unwanted",
             is_worth_gossiping=lambda checked: self.is_worth_gossiping,
             followers=self.followers,
             log=wrap_logger(None, [self.log]),
-            recorder=WireRecorder(wrap_logger(None, [self.wire_log]), ["val0", "val1"]),
+            recorder=WireRecorder(wrap_logger(None, [self.wire_log])),
         )
 
     def get_logged_bans(self) -> list[str]:
@@ -96,11 +104,9 @@ class RouterHarness:
         assert self.inbox.pop() == PeerConnected(1)
 
 
-def make_config(index: int) -> NetworkConfig:
-    host = LocalHost(bytes(32), f"/memory/{index}")
-    peer = RemoteHost("id", "/memory")
-    others = (RemotePeer(f"val{1 - index}", peer, peer, peer),)
-    return NetworkConfig(f"val{index}", bytes(8), host, host, host, others, is_verdict_gossip_enabled=True)
+def make_home(genesis: Genesis, keys: NodeKeys) -> Home:
+    name = f"val{NETWORK.keys.index(keys)}" if keys.is_validator else "full"
+    return Home(Path(), NodeConfig(name, P2pConfig(peers={"val1": HostPort("localhost", 1)})), keys, genesis, None)
 
 
 async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
@@ -218,7 +224,8 @@ async def test_requests_over_budget_are_dropped_until_the_budget_refills(
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     response = SyncResponse((), None)
-    limiter = harness.router._limiters["val1"]
+    limiter = harness.router._peers["val1"].limiter
+    assert limiter is not None
     assert limiter.admit(SyncRequest, now=0.0)
     limiter.on_sent(response, RESPONSE_BURST_BYTES, now=0.0)
     assert not limiter.admit(SyncRequest, now=0.0)
@@ -283,14 +290,16 @@ async def test_A14_executor_votes_of_one_envelope_are_delivered_as_one_event(nur
     nursery.cancel_scope.cancel()
 
 
-async def test_G4_full_node_sends_only_requests(genesis: Genesis) -> None:
-    harness, sent = RouterHarness(genesis, is_validator=False), []
-    harness.own.send = lambda name, channel, payload: sent.append((name, channel, payload)) or True  # type: ignore[method-assign,func-returns-value]  # records the call
-    harness.own.broadcast = lambda channel, payload: sent.append(("all", channel, payload))  # type: ignore[method-assign]  # records the call
+async def test_G4_full_node_sends_only_requests(nursery: trio.Nursery, genesis: Genesis) -> None:
+    harness = RouterHarness(genesis, is_validator=False)
+    await harness.start(nursery)
     for message in (MESSAGE, SyncResponse((), None), SyncRequest(1, 2)):
         harness.router.send(1, message)
-        harness.router.broadcast(message)
-    assert sent == [(name, "open", encode_message(SyncRequest(1, 2))) for name in ("val1", "all")]
+    await wait_all_tasks_blocked()
+    assert harness.other_events.log[1:] == [
+        MessageArrived(harness.own.peer_id, "open", encode_message(SyncRequest(1, 2)))
+    ]
+    nursery.cancel_scope.cancel()
 
 
 async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(

@@ -84,7 +84,6 @@ def test_validator_name_resolves_to_all_its_peer_ids() -> None:
 @pytest.mark.parametrize(
     ("field", "value", "match"),
     [
-        ("name", "b", "peers"),
         ("peers", (PEER, PEER), "peers"),
         ("network_id", b"short", "network_id"),
         ("data", None, "votes, data"),

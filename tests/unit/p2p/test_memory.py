@@ -11,6 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from p2p.addresses import compute_peer_id
 from p2p.errors import ConfigurationError
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import (
@@ -33,8 +34,8 @@ LOGS: WeakKeyDictionary[MemoryNetwork, EventLog] = WeakKeyDictionary()
 
 
 def make_config(name: str) -> NetworkConfig:
-    host = RemoteHost("unused", ADDRESS)
-    peers = tuple(RemotePeer(other, host, host, host) for other in NAMES if other != name)
+    hosts = {other: RemoteHost(compute_peer_id(other.encode() * 32), ADDRESS) for other in NAMES if other != name}
+    peers = tuple(RemotePeer(other, host, host, host) for other, host in hosts.items())
     local = LocalHost(name.encode() * 32, ADDRESS)
     return NetworkConfig(name, b"network1", local, local, local, peers)
 
