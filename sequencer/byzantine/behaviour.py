@@ -3,6 +3,8 @@
 A replica consumes events and returns effects. A `Host` passes both through its behaviours, which may drop events
 and replace effects. A behaviour *fires* when it affects a correct validator. The host counts this in order to
 detect behaviours that have stopped testing anything.
+
+Behaviours name peers by id and lanes by index. They act only in the epochs in which their node is a validator.
 """
 
 from __future__ import annotations
@@ -14,10 +16,12 @@ from typing import TypeVar
 from sequencer.byzantine.host import BoundedDict, Host
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, Proposal
-from sequencer.types.effects import Broadcast, Effect
+from sequencer.types.effects import Broadcast, Effect, UpdateMembership
+from sequencer.types.committee import Committee
+from sequencer.crypto.signatures import Signer
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest, Instant, Position, ValidatorIndex, View
+from sequencer.types.peer_messages import PeerMessage, get_message_epoch
+from sequencer.types.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
@@ -28,21 +32,46 @@ class Behaviour:
     """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol."""
 
     name = "honest"
+    needs_epochs = False
+    """Whether it acts only when an epoch ends."""
+    is_member_only = True
+    """If false, it also acts outside the committee and sees the messages of other epochs."""
 
     def __init__(self, node: Host, rng: random.Random) -> None:
         self.node = node
         self.rng = rng
         self.committee = node.config.genesis.committee
-        self.peers: tuple[ValidatorIndex, ...] = tuple(
-            index for index in range(self.committee.size) if index != node.index
-        )
+        """The committee of the epoch to which the effects being rewritten belong."""
+        self.index: ValidatorIndex = 0
+        """This validator's index in it, which is meaningful only if `signer` is set."""
+        self.signer: Signer | None = None
+        self.peers: tuple[ValidatorId, ...] = ()
+        """The other members."""
+        self._has_entered = False
         self._substitutes: dict[Digest, Digest] = BoundedDict()
         """The digests of substituted blocks, keyed by the digest of the block that the replica proposed."""
+
+    def enter_epoch(self, committee: Committee) -> None:
+        """Adopt the committee and this node's keys in it. The host calls this before it starts a replica."""
+        if self._has_entered and committee.epoch == self.committee.epoch:
+            return
+        index, keys = (self.node.replica or self.node).config.find_member(committee)
+        self._has_entered, self.committee = True, committee
+        self.index, self.signer = index or 0, None if keys is None else keys.signer
+        self.peers = tuple(each.id for other, each in enumerate(committee.validators) if other != index)
+        self.on_epoch()
+
+    @property
+    def is_active(self) -> bool:
+        return self.signer is not None or not self.is_member_only
 
     # Hooks
 
     def start(self) -> None:
         """Initialize the behaviour. This runs once for each instance, when the node first starts."""
+
+    def on_epoch(self) -> None:
+        """Reset whatever is keyed by view, lane or position. This runs before `start` and in each later epoch."""
 
     def on_event(self, event: Event) -> bool:
         """Inspect an event and return whether the replica should receive it."""
@@ -68,26 +97,25 @@ class Behaviour:
         self.node.adversary.track(message, self.name)
         return message
 
-    def send(self, peer: ValidatorIndex, message: PeerMessage, delay_us: int = 0) -> None:
+    def send(self, peer: ValidatorId, message: PeerMessage, delay_us: int = 0) -> None:
         """Send a tracked message without involving the replica."""
         self.track(message)
         self.node.call_later(delay_us, self.node.send, peer, message)
 
     def repeat(self, interval_us: int, action: Callable[[], None]) -> None:
-        """Call `action` now and then at random intervals of at most `interval_us`, except while the node is down."""
-        if self.node.is_running:
+        """Call `action` now and then at random intervals of at most `interval_us`, except while it cannot act."""
+        if self.node.is_running and self.is_active:
             action()
         self.node.call_later(self.rng.randint(interval_us // 2, interval_us), self.repeat, interval_us, action)
 
-    def is_correct(self, index: ValidatorIndex) -> bool:
+    def is_correct(self, peer: ValidatorId) -> bool:
         """Return whether a validator is not Byzantine."""
-        return index not in self.node.adversary.members
+        return peer not in self.node.adversary.members
 
     def sign(self, kind: SignatureKind, number: int, digest: Digest) -> bytes:
         """Sign a digest for the view, height or lane position `number` with this validator's key."""
-        signer = self.node.config.keys[0].signer
-        assert signer is not None
-        return signer.sign(
+        assert self.signer is not None
+        return self.signer.sign(
             compute_signing_bytes(self.node.config.genesis.chain_id, self.committee.epoch, kind, number, digest)
         )
 
@@ -118,7 +146,7 @@ class Behaviour:
         """Return a signed batch in this validator's lane without validating its contents."""
         header = BatchHeader(
             self.committee.epoch,
-            self.node.index,
+            self.index,
             position,
             parent,
             compute_payload_hash(payload),
@@ -135,9 +163,10 @@ class Behaviour:
 class RewritingLeader(Behaviour):
     """Base class of behaviours that alter each block that the replica proposes and vote for the altered block."""
 
-    def start(self) -> None:
-        genesis = self.node.config.genesis.header
-        self._headers: dict[Digest, BlockHeader] = BoundedDict({genesis.digest: genesis})
+    def on_epoch(self) -> None:
+        self._headers: dict[Digest, BlockHeader] = BoundedDict()
+        if self.committee.epoch == 0:
+            self._headers[self.node.config.genesis.header.digest] = self.node.config.genesis.header
 
     def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
@@ -177,12 +206,22 @@ def get_own_vote(effect: Effect) -> Vote | None:
 
 def filter_event(behaviours: Sequence[Behaviour], event: Event) -> bool:
     """Show an event to every behaviour, and return whether all of them let the replica receive it."""
-    verdicts = [behaviour.on_event(event) for behaviour in behaviours]
+    epoch = get_message_epoch(event.message) if isinstance(event, MessageReceived) else None
+    verdicts = [
+        behaviour.on_event(event)
+        for behaviour in behaviours
+        if not behaviour.is_member_only or (behaviour.is_active and epoch in (None, behaviour.committee.epoch))
+    ]
     return all(verdicts)
 
 
 def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
-    """Pass the replica's effects through each behaviour in turn."""
+    """Pass the replica's effects through each behaviour in turn. `UpdateMembership` marks where an epoch starts."""
     for behaviour in behaviours:
-        effects = tuple(replacement for effect in effects for replacement in behaviour.on_effect(effect))
+        rewritten: list[Effect] = []
+        for effect in effects:
+            if isinstance(effect, UpdateMembership):
+                behaviour.enter_epoch(effect.membership.committee)
+            rewritten.extend(behaviour.on_effect(effect) if behaviour.is_active else (effect,))
+        effects = tuple(rewritten)
     return effects

@@ -17,13 +17,13 @@ INVALID_CUT_SHARE = 0.15
 
 
 class CensoringLeader(RewritingLeader):
-    """Censors the same random peer for the whole run."""
+    """Censors the same random peer for a whole epoch."""
 
     name = "censoring_leader"
 
-    def start(self) -> None:
-        super().start()
-        self._victim = self.rng.choice(self.peers)
+    def on_epoch(self) -> None:
+        super().on_epoch()
+        self._victim = self.committee.indices[self.rng.choice(self.peers)]
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
         if parent is None:

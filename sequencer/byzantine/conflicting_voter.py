@@ -23,7 +23,7 @@ class ConflictingVoter(Behaviour):
         vote = get_own_vote(effect)
         if vote is None:
             return (effect,)
-        recipients = self.node.adversary.proposal_recipients.get(vote.view, {})
+        recipients = self.node.adversary.proposal_recipients.get((vote.epoch, vote.view), {})
         sends: list[Effect] = []
         for peer in self.peers:
             blocks = [digest for digest, peers in recipients.items() if peer in peers]

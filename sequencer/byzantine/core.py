@@ -18,7 +18,7 @@ from sequencer.replica.replica import Replica
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, TimerFired
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Instant, ValidatorIndex
+from sequencer.types.primitives import Instant, ValidatorId
 
 
 class ByzantineCore:
@@ -28,17 +28,16 @@ class ByzantineCore:
     _now: Instant
 
     def __init__(
-        self, replica: Replica, behaviours: Sequence[type[Behaviour]], accomplices: frozenset[ValidatorIndex]
+        self, replica: Replica, behaviours: Sequence[type[Behaviour]], accomplices: frozenset[ValidatorId]
     ) -> None:
         """Apply `behaviours` in order. They treat all validators other than `accomplices` as correct."""
         config = replica.config
-        assert replica.membership.index is not None
-        self.index = replica.membership.index
+        own_key = config.keys[0].signer.public_key.hex() if config.keys else ""
         self.replica = replica
         self.config = config
-        self.adversary = Adversary(accomplices | {self.index})
+        self.adversary = Adversary(accomplices)
         self.behaviours = tuple(
-            make(self, random.Random(f"{config.genesis.chain_id.hex()}/{self.index}/{position}"))
+            make(self, random.Random(f"{config.genesis.chain_id.hex()}/{own_key}/{position}"))
             for position, make in enumerate(behaviours)
         )
         self._calls: list[tuple[int, int, Callable[[], None]]] = []
@@ -50,6 +49,7 @@ class ByzantineCore:
         """Start the behaviours and the replica."""
         self._now = now
         for behaviour in self.behaviours:
+            behaviour.enter_epoch(self.replica.committee)
             behaviour.start()
         return self._finish(self.replica.start(now))
 
@@ -70,7 +70,7 @@ class ByzantineCore:
     def get_instant(self) -> Instant:
         return self._now
 
-    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
         self._sends.append(Send(peer, message))
 
     def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
@@ -84,7 +84,7 @@ class ByzantineCore:
         effects, self._sends = (*self._sends, *effects), []
         for effect in effects:
             if isinstance(effect, Send | Broadcast):
-                peers = {effect.peer} if isinstance(effect, Send) else set(range(self.config.genesis.committee.size))
+                peers = {effect.peer} if isinstance(effect, Send) else set(self.behaviours[0].peers)
                 for _ in peers - self.adversary.members:
                     self.adversary.record_delivery(effect.message)
         return effects

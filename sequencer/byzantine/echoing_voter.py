@@ -11,7 +11,7 @@ from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.host import BoundedDict
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.primitives import ValidatorIndex, View
+from sequencer.types.primitives import ValidatorId, View
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
@@ -20,8 +20,8 @@ class EchoingVoter(Behaviour):
 
     name = "echoing_voter"
 
-    def start(self) -> None:
-        self._answered: dict[tuple[ValidatorIndex, VoteKind, View], None] = BoundedDict()
+    def on_epoch(self) -> None:
+        self._answered: dict[tuple[ValidatorId, VoteKind, View], None] = BoundedDict()
         """Answering once prevents an endless exchange with an echoing voter that is not known as an accomplice."""
 
     def on_event(self, event: Event) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.types.block import Proposal
 from sequencer.types.effects import Effect, Send
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.primitives import ValidatorId
 
 MAX_VARIANTS = 3
 """The maximum number of blocks per view."""
@@ -23,7 +23,7 @@ class EquivocatingLeader(Behaviour):
         if proposal is None:
             return (effect,)
         variants = [proposal, *self._make_variants(proposal)]
-        recipients = self.node.adversary.proposal_recipients.setdefault(proposal.header.view, {})
+        recipients = self.node.adversary.proposal_recipients.setdefault((self.committee.epoch, proposal.header.view), {})
         sends: list[Effect] = []
         for turn, peer in enumerate(self._shuffle_peers()):
             for variant in self._choose(variants, turn, peer):
@@ -37,12 +37,12 @@ class EquivocatingLeader(Behaviour):
         headers = [replace(proposal.header, time_ms=proposal.header.time_ms + step) for step in range(1, count + 1)]
         return [self.make_proposal(header, proposal.justification) for header in headers]
 
-    def _shuffle_peers(self) -> list[ValidatorIndex]:
+    def _shuffle_peers(self) -> list[ValidatorId]:
         """Put the correct peers first, so that round-robin assignment gives them different blocks."""
         peers = self.rng.sample(self.peers, len(self.peers))
         return sorted(peers, key=lambda peer: not self.is_correct(peer))
 
-    def _choose(self, variants: list[Proposal], turn: int, peer: ValidatorIndex) -> list[Proposal]:
+    def _choose(self, variants: list[Proposal], turn: int, peer: ValidatorId) -> list[Proposal]:
         first = variants[turn % len(variants)]
         if self.rng.random() < 0.8 or not self.is_correct(peer):
             return [first]

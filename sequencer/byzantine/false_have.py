@@ -6,6 +6,8 @@ them (L5, L6).
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from sequencer.byzantine.behaviour import Behaviour
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.peer_messages import Have, HaveEntry
@@ -20,7 +22,7 @@ class FalseHave(Behaviour):
 
     name = "false_have"
 
-    def start(self) -> None:
+    def on_epoch(self) -> None:
         self._newest: dict[ValidatorIndex, HaveEntry] = {}
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
@@ -28,7 +30,7 @@ class FalseHave(Behaviour):
             return (effect,)
         have = effect.message
         self._newest.update((entry.lane, entry) for entry in have.entries)
-        return tuple(Send(peer, self.track(self._falsify(have))) for peer in self.peers)
+        return tuple(Send(peer, self.track(replace(self._falsify(have), epoch=have.epoch))) for peer in self.peers)
 
     def _falsify(self, have: Have) -> Have:
         choice = self.rng.randrange(4)

@@ -35,14 +35,14 @@ class FloodingPeer(Behaviour):
             return GetBlockHeaders(self.draw_digest(), 64)
         if choice == 2:
             low = self.rng.randint(1, 1_000)
-            return GetBatches(self.rng.randrange(self.committee.size), self.draw_digest(), low, low + 15)
+            return GetBatches(self.rng.randrange(self.committee.size), self.draw_digest(), low, low + 15, self.committee.epoch)
         if choice == 3:
             return SyncRequest(self.rng.choice((1, 10, 2**40)), 32)
         if choice == 4:
             entries = tuple(
                 HaveEntry(lane, self.rng.randint(1, 200), self.draw_digest()) for lane in range(self.committee.size)
             )
-            return Have(entries, (0,) * self.committee.size)
+            return Have(entries, (0,) * self.committee.size, epoch=self.committee.epoch)
         return self._make_commitment_vote()
 
     def _make_future_vote(self) -> PeerMessage:

@@ -25,8 +25,10 @@ class ForgingCertifier(Behaviour):
 
     name = "forging_certifier"
 
-    def start(self) -> None:
+    def on_epoch(self) -> None:
         self._templates: deque[Certificate] = deque(maxlen=MAX_TEMPLATES)
+
+    def start(self) -> None:
         self.repeat(INTERVAL_US, self._forge)
 
     def on_event(self, event: Event) -> bool:
@@ -37,7 +39,7 @@ class ForgingCertifier(Behaviour):
                 self._templates.append(message)
             elif isinstance(message, Proposal):
                 self._templates.extend(message.justification)
-            elif isinstance(message, Hello):
+            elif isinstance(message, Hello) and message.epoch == self.committee.epoch:
                 self._templates.extend(message.certificates)
         return True
 

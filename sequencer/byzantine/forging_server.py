@@ -52,7 +52,7 @@ class ForgingServer(Behaviour):
             headers = tuple(replace(header, time_ms=header.time_ms + 1) for header in message.headers)
             return BlockHeaders(self.rng.choice((headers, (), message.headers[:1] * 8)))
         oldest = self.rng.choice((0, message.newest + HEIGHT_OFFSET))
-        return SyncResponse(self._corrupt_blocks(message.blocks), message.commitment, oldest, message.newest)
+        return replace(message, blocks=self._corrupt_blocks(message.blocks), oldest=oldest)
 
     def _corrupt_snapshot(self, message: SnapshotOffer | SnapshotChunk) -> PeerMessage:
         """Corrupt a chunk, or the chunk digests, certificate or height in a manifest."""

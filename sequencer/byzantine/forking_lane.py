@@ -11,7 +11,7 @@ from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.host import BoundedDict
 from sequencer.types.batch import Batch, decode_payload, encode_payload
 from sequencer.types.effects import Effect, Send
-from sequencer.types.primitives import Digest, Position, ValidatorIndex
+from sequencer.types.primitives import Digest, Position, ValidatorId
 
 FORK_SHARE = 0.5
 """The probability of tampering with a batch that is sent to a peer."""
@@ -22,17 +22,17 @@ class ForkingLane(Behaviour):
 
     name = "forking_lane"
 
-    def start(self) -> None:
+    def on_epoch(self) -> None:
         self._forks: dict[Position, Batch] = BoundedDict()
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if not isinstance(effect, Send) or not isinstance(effect.message, Batch):
             return (effect,)
-        if effect.message.header.lane != self.node.index or self.rng.random() >= FORK_SHARE:
+        if effect.message.header.lane != self.index or self.rng.random() >= FORK_SHARE:
             return (effect,)
         return self._tamper(effect.peer, effect.message)
 
-    def _tamper(self, peer: ValidatorIndex, batch: Batch) -> tuple[Effect, ...]:
+    def _tamper(self, peer: ValidatorId, batch: Batch) -> tuple[Effect, ...]:
         fork = self._fork(batch)
         choice = self.rng.random()
         if choice < 0.6:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest, Instant, ValidatorIndex, View
+from sequencer.types.primitives import Digest, Epoch, Instant, ValidatorId, View
 
 if TYPE_CHECKING:
     from sequencer.replica.config import ReplicaConfig
@@ -34,11 +34,11 @@ class BoundedDict(OrderedDict[_Key, _Value]):
 class Adversary:
     """The state that behaviours share. A simulation has one for all its nodes, and a real process has its own."""
 
-    def __init__(self, members: frozenset[ValidatorIndex]) -> None:
+    def __init__(self, members: frozenset[ValidatorId]) -> None:
         self.members = members
         """The Byzantine validators."""
-        self.proposal_recipients: dict[View, dict[Digest, set[ValidatorIndex]]] = BoundedDict()
-        """For each view with an equivocating leader, the peers that were sent each block."""
+        self.proposal_recipients: dict[tuple[Epoch, View], dict[Digest, set[ValidatorId]]] = BoundedDict()
+        """For each epoch and view with an equivocating leader, the peers that were sent each block."""
         self.fired: Counter[str] = Counter()
         """How often each behaviour affected a correct validator."""
         self.tracked: dict[int, tuple[PeerMessage, str]] = BoundedDict()
@@ -57,9 +57,6 @@ class Host(Protocol):
     """A validator that passes its replica's events and effects through behaviours."""
 
     @property
-    def index(self) -> ValidatorIndex: ...
-
-    @property
     def config(self) -> ReplicaConfig: ...
 
     @property
@@ -75,7 +72,7 @@ class Host(Protocol):
     def get_instant(self) -> Instant:
         """Return the time on this node's clocks."""
 
-    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
         """Send a message without passing it through the behaviours."""
 
     def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:

@@ -28,7 +28,7 @@ class OutOfTurnProposer(Behaviour):
     def on_event(self, event: Event) -> bool:
         if self._is_due and isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
             header = event.message.header
-            if self.committee.get_leader(header.view + 1) != self.node.index:
+            if self.committee.get_leader(header.view + 1) != self.index:
                 self._is_due = False
                 self._propose_child(header)
         return True

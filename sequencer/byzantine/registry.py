@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.boundary_leader import BoundaryLeader
+from sequencer.byzantine.closing_withholder import ClosingWithholder
+from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.censoring_leader import CensoringLeader
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.echoing_voter import EchoingVoter
@@ -24,9 +27,12 @@ from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
 VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
     behaviour.name: behaviour
     for behaviour in (
+        BoundaryLeader,
         CensoringLeader,
+        ClosingWithholder,
         ConflictingVoter,
         EchoingVoter,
+        EpochForger,
         EquivocatingLeader,
         FalseHave,
         FloodingPeer,

@@ -11,7 +11,7 @@ from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.host import BoundedDict
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.peer_messages import Hello
-from sequencer.types.primitives import ValidatorIndex, View
+from sequencer.types.primitives import ValidatorId, View
 from sequencer.types.vote import Certificate, Vote, VoteKind
 
 
@@ -20,8 +20,8 @@ class SelectiveFinalizer(Behaviour):
 
     name = "selective_finalizer"
 
-    def start(self) -> None:
-        self._chosen: dict[View, ValidatorIndex] = BoundedDict()
+    def on_epoch(self) -> None:
+        self._chosen: dict[View, ValidatorId] = BoundedDict()
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         if isinstance(effect, Send) and isinstance(effect.message, Hello):
@@ -38,10 +38,10 @@ class SelectiveFinalizer(Behaviour):
             self.record_fired()
         return (Send(chosen, message),)
 
-    def _choose(self, message: Vote | Certificate) -> ValidatorIndex:
+    def _choose(self, message: Vote | Certificate) -> ValidatorId:
         return self._chosen.setdefault(message.view, self.rng.choice(self.peers))
 
-    def _strip(self, hello: Hello, peer: ValidatorIndex) -> Hello:
+    def _strip(self, hello: Hello, peer: ValidatorId) -> Hello:
         """Remove the finalize votes and certificates that are hidden from this peer."""
 
         def is_visible(message: Vote | Certificate) -> bool:

@@ -6,7 +6,7 @@ from sequencer.byzantine.behaviour import Behaviour, get_own_proposal
 from sequencer.byzantine.host import BoundedDict
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
-from sequencer.types.primitives import ValidatorIndex, View
+from sequencer.types.primitives import ValidatorId, View
 from sequencer.types.vote import Vote, VoteKind
 
 SILENT_SHARE = 0.7
@@ -20,8 +20,8 @@ class SilentLeader(Behaviour):
 
     name = "silent_leader"
 
-    def start(self) -> None:
-        self._recipients: dict[View, ValidatorIndex | None] = BoundedDict()
+    def on_epoch(self) -> None:
+        self._recipients: dict[View, ValidatorId | None] = BoundedDict()
         """For each view with a withheld proposal, the only peer that receives messages, if any."""
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:

@@ -1,15 +1,16 @@
-"""A validator that replays old messages, including those of other validators (G4).
+"""A validator that replays old messages, including those of other validators and of earlier epochs (G4, E6).
 
 Some replayed votes and handshakes are changed to another epoch or chain id, which tests domain separation (G2).
 """
 
 from __future__ import annotations
 
+import random
 from collections import deque
 from dataclasses import replace
 
 from sequencer.byzantine.behaviour import Behaviour
-from sequencer.byzantine.host import MILLISECOND
+from sequencer.byzantine.host import MILLISECOND, Host
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import Hello, PeerMessage
@@ -25,8 +26,16 @@ class StaleReplayer(Behaviour):
 
     name = "stale_replayer"
 
-    def start(self) -> None:
+    def __init__(self, node: Host, rng: random.Random) -> None:
+        super().__init__(node, rng)
         self._recorded: deque[PeerMessage] = deque(maxlen=MAX_RECORDED_MESSAGES)
+        self._earlier: tuple[PeerMessage, ...] = ()
+        """The last messages of the previous epoch."""
+
+    def on_epoch(self) -> None:
+        self._earlier = tuple(self._recorded)
+
+    def start(self) -> None:
         self.repeat(INTERVAL_US, self._replay)
 
     def on_event(self, event: Event) -> bool:
@@ -40,8 +49,9 @@ class StaleReplayer(Behaviour):
         return (effect,)
 
     def _replay(self) -> None:
-        if self._recorded:
-            message = self._recorded[self.rng.randrange(len(self._recorded))]
+        messages = self._earlier if self._earlier and self.rng.random() < 0.5 else self._recorded
+        if messages:
+            message = messages[self.rng.randrange(len(messages))]
             self.send(self.rng.choice(self.peers), self._make_variant(message))
 
     def _make_variant(self, message: PeerMessage) -> PeerMessage:
@@ -55,6 +65,5 @@ class StaleReplayer(Behaviour):
             return replace(message, epoch=message.epoch + 1)
         kind = SignatureKind(message.kind)
         signed = compute_signing_bytes(self.draw_digest(), message.epoch, kind, message.view, message.digest)
-        signer = self.node.config.keys[0].signer
-        assert signer is not None
-        return replace(message, signature=signer.sign(signed))
+        assert self.signer is not None
+        return replace(message, signature=self.signer.sign(signed))

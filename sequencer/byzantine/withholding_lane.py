@@ -11,7 +11,7 @@ from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, LoadBatches, Send
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import Batches, Have
-from sequencer.types.primitives import Position, ValidatorIndex
+from sequencer.types.primitives import Position, ValidatorId
 
 ROTATION_BATCHES = 8
 """The number of batches after which new victims are drawn."""
@@ -22,17 +22,17 @@ class WithholdingLane(Behaviour):
 
     name = "withholding_lane"
 
-    def start(self) -> None:
-        self._victims: dict[int, frozenset[ValidatorIndex]] = BoundedDict()
-        self._withheld: dict[ValidatorIndex, Position] = {}
+    def on_epoch(self) -> None:
+        self._victims: dict[int, frozenset[ValidatorId]] = BoundedDict()
+        self._withheld: dict[ValidatorId, Position] = {}
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-        if isinstance(effect, LoadBatches) and effect.lane == self.node.index:
+        if isinstance(effect, LoadBatches) and effect.lane == self.index:
             return ()
         if not isinstance(effect, Send):
             return (effect,)
         message = effect.message
-        if isinstance(message, Batches) and message.lane == self.node.index:
+        if isinstance(message, Batches) and message.lane == self.index:
             return ()
         if isinstance(message, Batch) and effect.peer in self._get_victims(message.header.position):
             self._withheld.setdefault(effect.peer, message.header.position)
@@ -43,13 +43,13 @@ class WithholdingLane(Behaviour):
         """Count the behaviour as fired when a victim reports that it has delivered a withheld batch."""
         if isinstance(event, MessageReceived) and isinstance(event.message, Have):
             position = self._withheld.get(event.peer)
-            if position is not None and event.message.delivered[self.node.index] >= position:
+            if position is not None and event.message.delivered[self.index] >= position:
                 del self._withheld[event.peer]
                 if self.is_correct(event.peer):
                     self.record_fired()
         return True
 
-    def _get_victims(self, position: Position) -> frozenset[ValidatorIndex]:
+    def _get_victims(self, position: Position) -> frozenset[ValidatorId]:
         rotation = position // ROTATION_BATCHES
         if rotation not in self._victims:
             minority = max(1, (self.committee.size - 1) // 3)

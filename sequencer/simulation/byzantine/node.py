@@ -11,10 +11,11 @@ from sequencer.byzantine.behaviour import Behaviour, filter_event, rewrite_effec
 from sequencer.byzantine.host import Adversary
 from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.runtime.node import Environment, SimulatedNode
-from sequencer.types.effects import Effect
+from sequencer.types.effects import Effect, Send
+from sequencer.replica.replica import Replica
 from sequencer.types.events import Event
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.primitives import ValidatorId, ValidatorIndex
 
 
 class ByzantineNode(SimulatedNode):
@@ -41,6 +42,11 @@ class ByzantineNode(SimulatedNode):
             make(self, random.Random(f"{seed}/{self.index}/{position}")) for position, make in enumerate(behaviours)
         )
 
+    def _start_replica(self, replica: Replica) -> tuple[Effect, ...]:
+        for behaviour in self.behaviours:
+            behaviour.enter_epoch(replica.committee)
+        return super()._start_replica(replica)
+
     def boot(self) -> None:
         super().boot()
         if not self._is_started:
@@ -52,21 +58,21 @@ class ByzantineNode(SimulatedNode):
         if filter_event(self.behaviours, event):
             super().handle(event)
 
-    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
         """Send a message without waiting for pending disk writes. Do nothing while the node is down."""
         if self.is_running:
-            self.environment.observer.on_sent(self, peer, message)
-            self.environment.network.send(self.index, peer, message)
+            self._on_send(Send(peer, message))
 
     def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
         """Schedule a callback in virtual time."""
         self.environment.scheduler.call_after(delay_us, callback, *args)
 
-    def _perform(self, effects: tuple[Effect, ...]) -> None:
-        super()._perform(rewrite_effects(self.behaviours, effects))
+    def _accept(self, effects: tuple[Effect, ...]) -> None:
+        super()._accept(rewrite_effects(self.behaviours, effects))
 
 
 class SimulatedBehaviour(Behaviour):
     """Base class of behaviours that need more than a `Host` offers, and therefore run only in the simulator."""
 
     node: ByzantineNode
+    is_member_only = False

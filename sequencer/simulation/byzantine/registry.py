@@ -5,6 +5,9 @@ from __future__ import annotations
 import random
 
 from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.boundary_leader import BoundaryLeader
+from sequencer.byzantine.closing_withholder import ClosingWithholder
+from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.censoring_leader import CensoringLeader
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
@@ -47,6 +50,9 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         Twins,
         WrongParentLeader,
         OutOfTurnProposer,
+        BoundaryLeader,
+        ClosingWithholder,
+        EpochForger,
     )
 }
 """Every behaviour by its command-line name. Reordering the entries changes the behaviours that each seed draws."""
@@ -55,14 +61,14 @@ MAX_BEHAVIOURS_PER_VALIDATOR = 2
 
 
 def draw_behaviours(
-    rng: random.Random, committee: Committee, members: frozenset[ValidatorIndex], names: tuple[str, ...]
+    rng: random.Random, committee: Committee, members: frozenset[ValidatorIndex], names: tuple[str, ...], has_epochs: bool = False
 ) -> dict[ValidatorIndex, tuple[str, ...]]:
     """Assign behaviours from `names`, or from all behaviours if it is empty, to each validator in `members`.
 
     Each validator normally gets one or two. If the members have more voting power than the protocol tolerates, each
     gets all of them, so that they can collude to violate an invariant.
     """
-    allowed = names or tuple(BEHAVIOURS)
+    allowed = names or tuple(name for name, each in BEHAVIOURS.items() if has_epochs or not each.needs_epochs)
     exceeds_tolerance = committee.get_power(members) > committee.fault_power
     return {member: allowed if exceeds_tolerance else _draw_names(rng, allowed) for member in sorted(members)}
 

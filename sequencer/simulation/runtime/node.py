@@ -235,14 +235,17 @@ class SimulatedNode:
         self._environment.observer.on_boot(self)
         try:
             self.replica = Replica(self.config, self.store.load())
-            self._environment.observer.on_started(self)
-            effects = self.replica.start(self.clock.read())
+            effects = self._start_replica(self.replica)
         except SequencerError as error:
             self._fail(error)
             return
         self._environment.observer.on_handled(self, None, effects)
-        self._perform(effects)
+        self._accept(effects)
         self._arm_timer()
+
+    def _start_replica(self, replica: Replica) -> tuple[Effect, ...]:
+        self._environment.observer.on_started(self)
+        return replica.start(self.clock.read())
 
     def crash(self, survival: Survival = Survival.PREFIX, rng: random.Random | None = None) -> None:
         """Kill the process, discarding the replica and all effects that wait for a sync."""
@@ -328,7 +331,7 @@ class SimulatedNode:
             return
         self._environment.observer.on_handled(self, event, effects)
         if effects:
-            self._perform(effects)
+            self._accept(effects)
         self._arm_timer()
 
     def _handle_if_current(self, incarnation: int, event: Event) -> None:
@@ -362,6 +365,10 @@ class SimulatedNode:
             self._arm_timer()
 
     # Group commit
+
+    def _accept(self, effects: tuple[Effect, ...]) -> None:
+        """Take over the effects that the replica has just returned. Subclasses may rewrite them here."""
+        self._perform(effects)
 
     def _perform(self, effects: tuple[Effect, ...]) -> None:
         if self._is_syncing:
