@@ -14,11 +14,11 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from sequencer.byzantine.host import BoundedDict, Host
+from sequencer.crypto.signatures import Signer
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.types.block import BlockHeader, Proposal
-from sequencer.types.effects import Broadcast, Effect, UpdateMembership
 from sequencer.types.committee import Committee
-from sequencer.crypto.signatures import Signer
+from sequencer.types.effects import Broadcast, Effect, UpdateMembership
 from sequencer.types.events import Event, MessageReceived
 from sequencer.types.peer_messages import PeerMessage, get_message_epoch
 from sequencer.types.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View

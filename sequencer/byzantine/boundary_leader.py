@@ -37,5 +37,7 @@ class BoundaryLeader(RewritingLeader):
         cut = tuple(max(tip, self._tips.get(lane, tip)) for lane, tip in enumerate(header.cut))
         if header.is_suffix and cut != header.cut:
             return replace(header, cut=cut)
-        choices = [flags for flags in (0, FLAG_CLOSING, FLAG_SUFFIX, FLAG_CLOSING | FLAG_SUFFIX) if flags != header.flags]
+        choices = [
+            flags for flags in (0, FLAG_CLOSING, FLAG_SUFFIX, FLAG_CLOSING | FLAG_SUFFIX) if flags != header.flags
+        ]
         return replace(header, flags=self.rng.choice(choices))

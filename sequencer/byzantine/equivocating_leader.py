@@ -23,7 +23,9 @@ class EquivocatingLeader(Behaviour):
         if proposal is None:
             return (effect,)
         variants = [proposal, *self._make_variants(proposal)]
-        recipients = self.node.adversary.proposal_recipients.setdefault((self.committee.epoch, proposal.header.view), {})
+        recipients = self.node.adversary.proposal_recipients.setdefault(
+            (self.committee.epoch, proposal.header.view), {}
+        )
         sends: list[Effect] = []
         for turn, peer in enumerate(self._shuffle_peers()):
             for variant in self._choose(variants, turn, peer):

@@ -35,7 +35,9 @@ class FloodingPeer(Behaviour):
             return GetBlockHeaders(self.draw_digest(), 64)
         if choice == 2:
             low = self.rng.randint(1, 1_000)
-            return GetBatches(self.rng.randrange(self.committee.size), self.draw_digest(), low, low + 15, self.committee.epoch)
+            return GetBatches(
+                self.rng.randrange(self.committee.size), self.draw_digest(), low, low + 15, self.committee.epoch
+            )
         if choice == 3:
             return SyncRequest(self.rng.choice((1, 10, 2**40)), 32)
         if choice == 4:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.boundary_leader import BoundaryLeader
-from sequencer.byzantine.closing_withholder import ClosingWithholder
-from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.censoring_leader import CensoringLeader
+from sequencer.byzantine.closing_withholder import ClosingWithholder
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.echoing_voter import EchoingVoter
+from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
 from sequencer.byzantine.false_have import FalseHave
 from sequencer.byzantine.flooding_peer import FloodingPeer

@@ -12,6 +12,8 @@ from sequencer.types.primitives import Address, RollupId, Signature
 
 ACCOUNTS = 8
 """The number of client accounts. The last one has no fee balance."""
+CANDIDATE_COUNT = 2
+"""The number of full nodes in a run with epochs. They can become validators."""
 FEE_BALANCE = 10**9
 BALANCE = 10**9
 """Each account's initial balance of each asset on each rollup that has balances."""

@@ -2,20 +2,27 @@
 
 Like the SDK, the clients resend a transaction that is not final after `RETRY_US`. Some transactions also go to two
 validators at once. Sequence numbers must ensure that each transaction takes effect only once.
+
+Clients do not resend a transaction that a reliable validator has accepted until it has been ordered, so that its loss
+is noticed. They also submit when a closing block is proposed, which leaves batches unordered when the epoch ends (E5).
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.runtime.node import SimulatedNode
+from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.workload import FOREVER, Workload
+from sequencer.types.block import Proposal
 from sequencer.types.bundle import Bundle
+from sequencer.types.effects import RespondToSubmission, SubmissionStatus
+from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem, SignedBundle
+from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest
 
 START_US = 500 * MILLISECOND
@@ -37,8 +44,10 @@ DUPLICATE_SHARE = 0.15
 """The fraction of submissions that are sent twice."""
 
 
-class Clients:
+class Clients(Observer):
     """All clients of one run and their unconfirmed transactions."""
+
+    sent_types = (Proposal,)
 
     def __init__(
         self,
@@ -62,12 +71,33 @@ class Clients:
         self._nodes: Sequence[SimulatedNode] = ()
         self._unconfirmed: dict[Digest, tuple[Bundle, bytes]] = {}
         self._request = 0
+        self._reliable: Container[int] = ()
+        self._accepted: dict[Digest, int] = {}
+        """The node that accepted each transaction that has not been ordered yet."""
+        self._ordered: set[Digest] = set()
+        self._closing_epoch = -1
 
-    def start(self, nodes: Sequence[SimulatedNode]) -> None:
-        """Schedule the first submission and the first retry."""
-        self._nodes = nodes
+    def start(self, nodes: Sequence[SimulatedNode], reliable: Container[int] = ()) -> None:
+        """Schedule the first submission and the first retry. The `reliable` nodes never lose synced data."""
+        self._nodes, self._reliable = nodes, reliable
         self._scheduler.call_at(START_US, self._submit_next)
         self._scheduler.call_at(START_US + RETRY_US, self._retry)
+
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
+        if isinstance(message, Proposal) and message.header.is_closing and message.header.epoch > self._closing_epoch:
+            self._closing_epoch = message.header.epoch
+            if self._nodes and self._scheduler.now_us <= STOP_US:
+                self._scheduler.call_after(1, self._submit, (self._make_item(), self._make_item()))
+
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        for each in response.submissions if node.index in self._reliable else ():
+            if each.status is SubmissionStatus.ACCEPTED and each.item_id not in self._ordered:
+                self._accepted[each.item_id] = node.index
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        for result in block.results:
+            self._ordered.add(result.item_id)
+            self._accepted.pop(result.item_id, None)
 
     def get_marker(self, bundle_id: Digest) -> str | None:
         """Return the key that each of the bundle's legs sets, unless another bundle writes it too."""
@@ -77,11 +107,14 @@ class Clients:
 
     def check_end(self) -> None:
         """Report a violation of I13 if a valid transaction with its payer's next sequence number never became final."""
-        for bundle, _ in self._unconfirmed.values():
+        for bundle_id, (bundle, _) in self._unconfirmed.items():
             if bundle.sequence == self._get_next_sequence(bundle):
                 payer = bundle.payer.hex()[:8]
                 detail = f"sequence {bundle.sequence} of channel {bundle.channel} of {payer} never became final"
-                self._history.report("I13", 0, -1, detail)
+                if bundle_id in self._accepted:
+                    self._history.report("I22", 0, self._accepted[bundle_id], f"{detail} although it was accepted")
+                else:
+                    self._history.report("I13", 0, -1, detail)
                 return
 
     def _get_next_sequence(self, bundle: Bundle) -> int:
@@ -121,7 +154,7 @@ class Clients:
             for bundle_id, (bundle, item) in self._unconfirmed.items()
             if bundle.sequence >= self._get_next_sequence(bundle)
         }
-        items = tuple(item for _, item in self._unconfirmed.values())
+        items = tuple(item for bundle_id, (_, item) in self._unconfirmed.items() if bundle_id not in self._accepted)
         for start in range(0, len(items), MAX_RETRY_ITEMS):
             self._submit(items[start : start + MAX_RETRY_ITEMS])
         self._scheduler.call_after(RETRY_US, self._retry)

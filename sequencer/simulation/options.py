@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from sequencer.codec import U32_MAX
 from sequencer.errors import LocalError
-from sequencer.simulation.allocation import EXECUTOR_COUNT
+from sequencer.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT
 from sequencer.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE
@@ -33,6 +33,8 @@ SIMULATION_PARAMETERS = Parameters(
     commitment_interval_ms=2_000,
 )
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
+EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
+"""Even the longest leaves time for three epoch changes after the faults have ended."""
 
 
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
@@ -78,6 +80,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The allowed Byzantine behaviours. An empty tuple allows all of them."""
     external: Literal["never", "mixed", "always"] = "never"
     """Which seeds have external rollups and their executors. "mixed" selects the odd seeds."""
+    epochs: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have short epochs and a changing committee. "mixed" selects the seeds that leave 2 modulo 3."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
@@ -86,6 +90,16 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
         is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
         return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
+
+    def has_epochs(self, seed: int) -> bool:
+        """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
+        is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
+        is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
+        return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
+
+    def count_nodes(self, seed: int) -> int:
+        """Return the number of nodes that are or can become validators."""
+        return self.validators + CANDIDATE_COUNT * self.has_epochs(seed)
 
     def get_powers(self) -> tuple[int, ...]:
         """Return the voting power of each validator."""
@@ -122,7 +136,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
             if name not in BEHAVIOURS:
                 raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
         for fault in self.plan or ():
-            size = self.validators + EXECUTOR_COUNT * CATALOGUE[fault.kind].targets_executors
+            size = self.count_nodes(2) + EXECUTOR_COUNT * CATALOGUE[fault.kind].targets_executors
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
                 raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")
             CATALOGUE[fault.kind].verify(fault)

@@ -47,6 +47,7 @@ class CampaignResult:
     seeds: int = 0
     simulated_seconds: float = 0.0
     heights: list[int] = field(default_factory=list)
+    epoch_changes: int = 0
     transactions_final: int = 0
     bundles_committed: int = 0
     bundles_aborted: int = 0
@@ -74,6 +75,7 @@ class CampaignResult:
         self.seeds += 1
         self.simulated_seconds += result.simulated_seconds
         self.heights.append(result.heights)
+        self.epoch_changes += result.epoch_changes
         self.transactions_final += result.transactions_final
         self.bundles_committed += result.bundles_committed
         self.bundles_aborted += result.bundles_aborted
@@ -110,6 +112,7 @@ class CampaignResult:
             "simulated_seconds": round(self.simulated_seconds, 3),
             "heights": sum(self.heights),
             "median_heights": median(self.heights) if self.heights else 0,
+            "epoch_changes": self.epoch_changes,
             "transactions_final": self.transactions_final,
             "bundles_committed": self.bundles_committed,
             "bundles_aborted": self.bundles_aborted,

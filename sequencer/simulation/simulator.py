@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache, partial
 
@@ -24,6 +25,9 @@ from sequencer.simulation.checkers.assets import AssetChecker
 from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
+from sequencer.simulation.checkers.epoch_history import EpochHistory
+from sequencer.simulation.checkers.epoch_router import EpochRouter
+from sequencer.simulation.checkers.epochs import EpochChecker
 from sequencer.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
 from sequencer.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
 from sequencer.simulation.checkers.history import RunHistory, Violation
@@ -39,11 +43,12 @@ from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
 from sequencer.simulation.faults.roles import draw_roles
-from sequencer.simulation.options import SIMULATED_SECONDS, SimulationOptions, draw_parameters
+from sequencer.simulation.options import EPOCH_LENGTHS_MS, SIMULATED_SECONDS, SimulationOptions, draw_parameters
 from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.simulation.runtime.network import DelayProfile, SimulatedNetwork
-from sequencer.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
+from sequencer.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.simulation.runtime.observers import Observers
+from sequencer.simulation.runtime.peers import find_route
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
@@ -80,6 +85,7 @@ class SeedResult:
     violations: tuple[Violation, ...]
     simulated_seconds: float
     heights: int
+    epoch_changes: int
     transactions_final: int
     bundles_committed: int
     bundles_aborted: int
@@ -116,6 +122,8 @@ class Simulation:
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
         self._has_external = options.has_external(seed)
+        self._has_epochs = options.has_epochs(seed)
+        self._size = options.count_nodes(seed)
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
@@ -125,7 +133,11 @@ class Simulation:
         self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
         self.history.on_failure = self.scheduler.stop
         self.behaviours = draw_behaviours(
-            random.Random(f"{seed}/behaviours"), self.genesis.committee, self.roles.byzantine, options.behaviours
+            random.Random(f"{seed}/behaviours"),
+            self.genesis.committee,
+            self.roles.byzantine,
+            options.behaviours,
+            self._has_epochs,
         )
         """The names of each Byzantine validator's behaviours."""
         self.adversary = SimulatedAdversary(self.roles.byzantine)
@@ -134,7 +146,7 @@ class Simulation:
             self.observers.add(self.adversary)
         self._attach_checkers(allocation)
         profile, followers = self._rng.choice(DELAY_PROFILES), EXECUTOR_COUNT * self._has_external
-        self.network = SimulatedNetwork(self.scheduler, str(seed), options.validators, profile, followers)
+        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         environment = Environment(
             self.scheduler,
             str(seed),
@@ -143,14 +155,14 @@ class Simulation:
             self._gossip,
             self.genesis.time_ms,
             self._check_item,
+            self.history.owners,
         )
         self.nodes = [
-            self._make_node(environment, index, scheme.make_signer(validator.name))
-            for index, validator in enumerate(self.genesis.validators)
+            self._make_node(environment, index, scheme.make_signer(f"val{index}")) for index in range(self._size)
         ]
-        """The validators."""
+        """The validators of the genesis, followed by the full nodes that can become validators."""
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
-        """The validators that are not Byzantine."""
+        """Those of them that are not Byzantine."""
         self.executors = ExecutorCluster(
             environment, scheme, self.history, self._reference, self.clients, self.recorder
         )
@@ -158,21 +170,26 @@ class Simulation:
             self.observers.add(self.executors.checker)
             self.observers.add(self.executors.recovery)
         self._all_nodes = [*self.nodes, *self.executors.nodes]
+        self.network.find_route = self._find_route
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
+
+    def _find_route(self, source: int, target: int) -> Route:
+        return find_route(source, self._all_nodes[source].directory, target, self._all_nodes[target].directory)
 
     def _get_enabled(self) -> tuple[str, ...]:
         behaviours = (name for names in self.behaviours.values() for name in names)
         return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours, *self.executors.enabled}))
 
     def _draw_plan(self) -> tuple[Fault, ...]:
-        size, drift_ms = self.options.validators, self.genesis.parameters.max_clock_drift_ms
-        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes))
+        size, drift_ms = self._size, self.genesis.parameters.max_clock_drift_ms
+        return plan_faults(
+            self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes), self._has_epochs
+        )
 
     def _attach_checkers(self, allocation: GenesisAllocation) -> None:
-        size, history = self.options.validators, self.history
+        size, history = self._size, self.history
         self.recorder = Recorder(self.trace)
-        self.certificates = CertificateChecker(history)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
         reference = self._reference = ReferenceInterpreter(self.genesis)
@@ -189,43 +206,48 @@ class Simulation:
             history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts
         )
         self.evidence = EvidenceChecker(history, self._verifier)
-        self.equivocations = EquivocationChecker(history, self.evidence, self.behaviours)
-        self.bans = BanChecker(history)
+        self.epochs = EpochChecker(history, size)
         self.bounds = BoundsChecker(history)
+        self._end_checks: list[Callable[[], None]] = []
         for observer in (
             self.recorder,
             history,
-            *make_monitors(history, size),
-            self.certificates,
+            self.epochs,
+            EpochRouter(history, self._make_epoch_checkers),
             OrderChecker(history),
             PrefixChecker(history, size),
-            DoubleSignChecker(history, size),
-            VotingRulesChecker(history),
-            AvailabilityChecker(history),
-            HaveChecker(history, size),
             assets,
             WaitChecker(history, self._check_item),
             self.execution,
             self.commitments,
             self.atomicity,
-            self.inclusion,
             NodeHealthChecker(history),
             self.evidence,
             AmplificationChecker(history, size),
-            CheckpointSigningChecker(history),
             SubmissionChecker(history, size, self.clients.bundles, self._check_item),
+            self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
         ):
             self.observers.add(observer)
+
+    def _make_epoch_checkers(self, epoch: EpochHistory) -> Iterator[Observer]:
+        """Yield the checkers of one instance of consensus."""
+        size, certificates = len(epoch.nodes), CertificateChecker(epoch)
+        self._end_checks.append(certificates.check_end)
+        yield from make_monitors(epoch, size)
+        yield from (certificates, DoubleSignChecker(epoch, size), VotingRulesChecker(epoch), AvailabilityChecker(epoch))
+        yield from (HaveChecker(epoch, size), CheckpointSigningChecker(epoch))
         if self.roles.byzantine:
-            self.observers.add(self.equivocations)
-            self.observers.add(self.bans)
+            equivocations, bans = EquivocationChecker(epoch, self.evidence, self.behaviours), BanChecker(epoch)
+            self._end_checks += (equivocations.check_end, bans.check_end)
+            yield from (equivocations, bans)
 
     def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
+        self.history.owners[signer.public_key] = index
         config = ReplicaConfig(self.genesis, (PrivateKeys(signer),), self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
-        recording_signer = RecordingSigner(signer, index, self.genesis, self.history.add_signed)
+        recording_signer = RecordingSigner(signer, self.history)
         environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
         config = replace(config, keys=(PrivateKeys(recording_signer),))
         node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
@@ -242,7 +264,7 @@ class Simulation:
         """Run the whole simulation, stopping early at a fatal violation."""
         self.start()
         self.injector.schedule(self.plan)
-        self.clients.start(self.nodes)
+        self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
         self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
@@ -277,7 +299,7 @@ class Simulation:
         return self._make_result()
 
     def _run_until(self, time_us: int) -> None:
-        max_count = compute_event_limit(self.options.validators)
+        max_count = compute_event_limit(self._size)
         if not self.history.has_failed:
             self.scheduler.run_until(time_us, max_count)
         if self.scheduler.event_count > max_count and not self.history.has_failed:
@@ -285,15 +307,15 @@ class Simulation:
 
     def _check_end(self) -> None:
         self.bounds.check([*self.correct, *self.executors.nodes])
-        self.certificates.check_end()
+        for check in self._end_checks:
+            check()
         self.progress.check_end(self.correct)
         self.inclusion.check_end(self.nodes)  # This checker indexes the nodes by lane.
         self.execution.check_end(self.correct)
         self.commitments.check_end(self.correct)
         self.atomicity.check_end(self.correct)
         self.clients.check_end()
-        self.equivocations.check_end()
-        self.bans.check_end()
+        self.epochs.check_end(self.correct)
         self.executors.recovery.check_end()
 
     def _count_fired(self) -> dict[str, int]:
@@ -310,6 +332,7 @@ class Simulation:
             violations=tuple(self.history.violations),
             simulated_seconds=self.scheduler.now_us / SECOND,
             heights=max(self.history.log, default=0),
+            epoch_changes=max(self.history.epochs),
             transactions_final=counts["final"],
             bundles_committed=counts["bundles_committed"],
             bundles_aborted=counts["bundles_aborted"],
@@ -340,6 +363,12 @@ def make_genesis(
         GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, power, host, host, host)
         for index, power in enumerate(options.get_powers())
     )
+    rng = random.Random(f"{seed}/parameters")
+    parameters = options.parameters or draw_parameters(
+        rng, options.count_tolerated_faulty(), options.has_external(seed)
+    )
+    if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
+        parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS))
     return Genesis(
         name=f"simulation {seed}",
         time_ms=GENESIS_TIME_MS,
@@ -347,8 +376,5 @@ def make_genesis(
         validators=validators,
         rollups=allocation.rollups,
         fee_balances=allocation.fee_balances,
-        parameters=options.parameters
-        or draw_parameters(
-            random.Random(f"{seed}/parameters"), options.count_tolerated_faulty(), options.has_external(seed)
-        ),
+        parameters=parameters,
     )

@@ -177,7 +177,7 @@ def _check_progress(simulation: Simulation) -> None:
 def _has_equivocated(simulation: Simulation, views: int) -> bool:
     """Return whether a Byzantine key signed two different votes of one kind in any of the first `views` views."""
     signed: set[tuple[int, VoteKind, int]] = set()
-    for (kind, view, _), signers in simulation.history.votes.items():
+    for (kind, view, _), signers in simulation.history.epochs[0].votes.items():
         for signer in sorted(signers & simulation.roles.byzantine) if view <= views else ():
             if (signer, kind, view) in signed:
                 return True
@@ -225,7 +225,7 @@ class _Script:
         scripted = [self._indices[view.leader] for view in self._scenario]
         later = [self._indices[number % len(self._indices)] for number in range(SCHEDULE_VIEWS - 1 - len(scripted))]
         leaders = (self._indices[0], *scripted, *later)
-        vars(simulation.genesis.committee)["schedule"] = simulation.history.leader_override = leaders
+        vars(simulation.genesis.committee)["schedule"] = simulation.history.epochs[0].leader_override = leaders
 
     def record_origin(self, message: PeerMessage, side: int) -> PeerMessage:
         """Return a copy of the message, and record which twin sends that copy."""

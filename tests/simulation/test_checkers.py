@@ -40,7 +40,7 @@ NO_DELIVERED = (0, 0, 0, 0)
 
 def test_I6_chain_that_skips_a_nullified_view_is_accepted() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     harness.certify(VoteKind.NULLIFY, 1)
     header = harness.propose(harness.make_child(harness.genesis.header, 2))
     harness.certify(VoteKind.NOTARIZE, 2, header.digest)
@@ -50,7 +50,7 @@ def test_I6_chain_that_skips_a_nullified_view_is_accepted() -> None:
 
 def test_I2_two_notarizations_in_one_view_are_reported() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     harness.certify(VoteKind.NOTARIZE, 1, A)
     harness.certify(VoteKind.NOTARIZE, 1, B)
     assert harness.rules == ["I2"]
@@ -58,7 +58,7 @@ def test_I2_two_notarizations_in_one_view_are_reported() -> None:
 
 def test_I4_nullification_of_a_finalized_view_is_reported() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     header = harness.propose(harness.make_child(harness.genesis.header, 1))
     harness.certify(VoteKind.NOTARIZE, 1, header.digest)
     harness.certify(VoteKind.FINALIZE, 1, header.digest)
@@ -68,7 +68,7 @@ def test_I4_nullification_of_a_finalized_view_is_reported() -> None:
 
 def test_I1_two_finalized_blocks_at_one_height_are_reported() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     for view in (1, 2):
         header = harness.propose(harness.make_child(harness.genesis.header, view))
         harness.certify(VoteKind.NOTARIZE, view, header.digest)
@@ -78,7 +78,7 @@ def test_I1_two_finalized_blocks_at_one_height_are_reported() -> None:
 
 def test_I7_finalization_without_notarization_is_reported() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     header = harness.propose(harness.make_child(harness.genesis.header, 1))
     harness.certify(VoteKind.FINALIZE, 1, header.digest)
     assert harness.rules == ["I7"]
@@ -86,7 +86,7 @@ def test_I7_finalization_without_notarization_is_reported() -> None:
 
 def test_I6_view_skipped_without_nullification_is_reported() -> None:
     harness = CheckerHarness()
-    CertificateChecker(harness.history)
+    CertificateChecker(harness.epoch)
     header = harness.propose(harness.make_child(harness.genesis.header, 2))
     harness.certify(VoteKind.NOTARIZE, 2, header.digest)
     harness.certify(VoteKind.FINALIZE, 2, header.digest)
@@ -118,7 +118,7 @@ def test_I5_I10_height_gap_and_future_block_time_are_reported() -> None:
 
 def test_I9_conflicting_vote_is_reported_when_logged_and_when_sent() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.vote(0, VoteKind.NOTARIZE, 1, A)
     harness.vote(0, VoteKind.NOTARIZE, 1, A)
     assert harness.rules == []
@@ -128,14 +128,14 @@ def test_I9_conflicting_vote_is_reported_when_logged_and_when_sent() -> None:
 
 def test_D1_vote_sent_before_it_is_durable_is_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.vote(0, VoteKind.NULLIFY, 1, is_logged=False)
     assert harness.rules == ["D1"]
 
 
 def test_V11_V12_votes_in_a_forbidden_order_are_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.vote(0, VoteKind.NULLIFY, 1)
     harness.vote(0, VoteKind.NOTARIZE, 1, A)
     harness.vote(1, VoteKind.NULLIFY, 1)
@@ -147,7 +147,7 @@ def test_V11_V12_votes_in_a_forbidden_order_are_reported() -> None:
 
 def test_V11_nullify_after_notarize_is_accepted() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.vote(0, VoteKind.NOTARIZE, 1, A)
     harness.vote(0, VoteKind.NULLIFY, 1)
     assert harness.rules == []
@@ -155,7 +155,7 @@ def test_V11_nullify_after_notarize_is_accepted() -> None:
 
 def test_V12_finalize_after_a_vote_in_a_later_view_is_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.vote(0, VoteKind.NULLIFY, 2)
     harness.vote(0, VoteKind.FINALIZE, 1, A)
     assert harness.rules == ["V12"]
@@ -163,7 +163,7 @@ def test_V12_finalize_after_a_vote_in_a_later_view_is_reported() -> None:
 
 def test_R1_vote_below_the_logged_view_is_reported_unless_it_is_a_resend() -> None:
     harness = CheckerHarness()
-    harness.observers.add(DoubleSignChecker(harness.history, 4))
+    harness.observers.add(DoubleSignChecker(harness.epoch, 4))
     harness.log_vote(0, RecordKind.NOTARIZE, 2, A)
     harness.log_vote(0, RecordKind.NULLIFY, 5)
     harness.observers.on_boot(harness.nodes[0])
@@ -175,7 +175,7 @@ def test_R1_vote_below_the_logged_view_is_reported_unless_it_is_a_resend() -> No
 
 def test_V3_vote_on_an_unjustified_parent_is_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     good = harness.propose(harness.make_child(harness.genesis.header, 1))
     harness.vote(0, VoteKind.NOTARIZE, 1, good.digest)
     assert harness.rules == []
@@ -188,7 +188,7 @@ def test_V3_vote_on_an_unjustified_parent_is_reported() -> None:
 
 def test_V5_V7_excessive_lane_advance_and_future_block_time_are_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     far = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(5, A)}))
     harness.vote(0, VoteKind.NOTARIZE, 1, far.digest)
     early = harness.propose(harness.make_child(harness.genesis.header, 1, time_ms=501))
@@ -198,7 +198,7 @@ def test_V5_V7_excessive_lane_advance_and_future_block_time_are_reported() -> No
 
 def test_V5_invalid_vote_that_first_appears_in_a_hello_is_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     far = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(5, A)}))
     vote = Vote(VoteKind.NOTARIZE, 0, 1, far.digest, bytes(64))
     hello = Hello(PROTOCOL_VERSION, harness.genesis.chain_id, 0, 2, 0, 0, A, (), (vote,), Have((), NO_DELIVERED))
@@ -208,7 +208,7 @@ def test_V5_invalid_vote_that_first_appears_in_a_hello_is_reported() -> None:
 
 def test_V2_vote_for_an_unsent_proposal_is_accepted_only_if_the_proposal_was_logged() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     for view, is_written in ((1, True), (2, False)):
         header = harness.make_child(harness.genesis.header, view)
         if is_written:
@@ -220,7 +220,7 @@ def test_V2_vote_for_an_unsent_proposal_is_accepted_only_if_the_proposal_was_log
 
 def test_V7_clock_jump_between_deciding_and_sending_a_vote_is_accepted() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     header = harness.propose(harness.make_child(harness.genesis.header, 1, time_ms=10_500))
     harness.nodes[0].clock.set_shift(10_000)
     harness.decide_notarize(0, header)
@@ -233,7 +233,7 @@ def test_V7_clock_jump_between_deciding_and_sending_a_vote_is_accepted() -> None
 
 def test_V7_clock_reading_before_or_after_the_decision_does_not_justify_a_vote() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VotingRulesChecker(harness.history))
+    harness.observers.add(VotingRulesChecker(harness.epoch))
     header = harness.propose(harness.make_child(harness.genesis.header, 1, time_ms=501))
     for shift_ms in (10_000, 0):
         harness.nodes[0].clock.set_shift(shift_ms)
@@ -248,7 +248,7 @@ def test_V7_clock_reading_before_or_after_the_decision_does_not_justify_a_vote()
 
 def test_I8_notarized_batch_that_is_not_durable_anywhere_is_reported() -> None:
     harness = CheckerHarness()
-    AvailabilityChecker(harness.history)
+    AvailabilityChecker(harness.epoch)
     held, unstored = make_batch(0, 1), make_batch(1, 1)
     harness.store_batch(3, held)
     harness.observers.on_sent(harness.nodes[1], None, unstored)
@@ -262,7 +262,7 @@ def test_I8_notarized_batch_that_is_not_durable_anywhere_is_reported() -> None:
 
 def test_L4_have_is_reported_unless_the_whole_chain_is_durable() -> None:
     harness = CheckerHarness()
-    harness.observers.add(HaveChecker(harness.history, 4))
+    harness.observers.add(HaveChecker(harness.epoch, 4))
     first = make_batch(0, 1)
     second = make_batch(0, 2, first.digest)
     for batch in (first, second):
@@ -279,7 +279,7 @@ def test_L4_have_is_reported_unless_the_whole_chain_is_durable() -> None:
 
 def test_L4_haves_for_two_batches_at_one_position_are_reported() -> None:
     harness = CheckerHarness()
-    harness.observers.add(HaveChecker(harness.history, 4))
+    harness.observers.add(HaveChecker(harness.epoch, 4))
     for payload in (b"\x90", b"\x91\xc4\x00"):
         batch = make_batch(0, 1, payload=payload)
         harness.store_batch(1, batch)
@@ -311,7 +311,7 @@ def test_V6_haves_received_after_the_decision_do_not_justify_a_vote() -> None:
 def make_single_batch_harness() -> tuple[CheckerHarness, BlockHeader, Have]:
     """Return a harness, a block with one batch that only validator 3 holds, and a HAVE for that batch."""
     harness = CheckerHarness()
-    harness.observers.add(VoteAvailabilityChecker(harness.history, 4))
+    harness.observers.add(VoteAvailabilityChecker(harness.epoch, 4))
     batch = make_batch(0, 1)
     harness.observers.on_sent(harness.nodes[0], None, batch)
     harness.store_batch(3, batch)
@@ -445,7 +445,7 @@ def test_C1_C2_ban_and_alarm_among_honest_validators_are_reported() -> None:
 def test_C2_repeated_forgery_is_reported_unless_it_caused_a_ban() -> None:
     harness = CheckerHarness()
     harness.history.faulty.add(3)
-    bans = BanChecker(harness.history)
+    bans = BanChecker(harness.epoch)
     harness.observers.add(bans)
     harness.observers.on_banned(harness.nodes[0], 3, "for something else")
     for view in range(MAX_FORGED):

@@ -66,7 +66,7 @@ def test_X2_X3_repeated_equivocation_is_reported_unless_evidence_exists() -> Non
         harness = CheckerHarness()
         harness.history.faulty.add(3)
         evidence = attach_checker(harness)
-        equivocations = EquivocationChecker(harness.history, evidence, {3: ("conflicting_voter",)})
+        equivocations = EquivocationChecker(harness.epoch, evidence, {3: ("conflicting_voter",)})
         harness.observers.add(equivocations)
         for view in (1, 2, 3):
             for name in (1, 2):
@@ -85,7 +85,7 @@ def test_conflicting_votes_with_invalid_signatures_require_no_evidence() -> None
     for index in range(4):
         scheme.make_signer(f"val{index}")
     equivocations = EquivocationChecker(
-        history, EvidenceChecker(history, scheme.make_verifier()), {3: ("conflicting_voter",)}
+        history.epochs[0], EvidenceChecker(history, scheme.make_verifier()), {3: ("conflicting_voter",)}
     )
     for view in range(1, 9):
         for name in (1, 2):

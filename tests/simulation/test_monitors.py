@@ -40,8 +40,8 @@ def make_harness(monitor_votes: bool = False) -> CheckerHarness:
     """Return a harness with a `VoteMonitor` if `monitor_votes` is true, and a `ForwardingMonitor` otherwise."""
     harness = CheckerHarness()
     harness.history.faulty.add(BYZANTINE)
-    tracker = ModelTracker(harness.history, 4)
-    tracker.add_monitor(VoteMonitor(harness.history) if monitor_votes else ForwardingMonitor(harness.history, 4))
+    tracker = ModelTracker(harness.epoch, 4)
+    tracker.add_monitor(VoteMonitor(harness.epoch) if monitor_votes else ForwardingMonitor(harness.epoch, 4))
     harness.observers.add(tracker)
     harness.nodes[0].boot()
     return harness
@@ -171,8 +171,8 @@ def test_T2_R2_overlong_view_is_reported_unless_a_snapshot_restarted_the_timer(
     installs_snapshot: bool, rules: list[str]
 ) -> None:
     harness = make_harness()
-    tracker = ModelTracker(harness.history, 4)
-    tracker.add_monitor(TimeoutMonitor(harness.history, 4))
+    tracker = ModelTracker(harness.epoch, 4)
+    tracker.add_monitor(TimeoutMonitor(harness.epoch, 4))
     harness.observers.add(tracker)
     view, long_us = find_view_led_by_peer(harness), 2_000 * harness.genesis.parameters.max_view_timeout_ms
     harness.scheduler.run_until(HEAL_US)

@@ -38,7 +38,9 @@ class CheckerHarness:
         )
         self.genesis = Genesis("checkers", 1_000_000, SCHEME, validators, (), (), Parameters())
         self.history = RunHistory(self.scheduler, self.genesis)
+        self.epoch = self.history.epochs[0]
         self.observers.add(self.history)
+        self.observers.add(self.epoch)
         network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
         environment = Environment(
             self.scheduler,

@@ -6,20 +6,14 @@ validate the certificates that correct validators form.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from sequencer.byzantine.host import Adversary
 from sequencer.crypto.signatures import Signer
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.trace import Recorder
-from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest, ValidatorIndex
+from sequencer.types.primitives import ValidatorIndex
 from sequencer.types.signing import SIGNING_BYTES, SignatureKind
-
-OnSigned = Callable[[ValidatorIndex, SignatureKind, int, Digest], None]
-"""A callback that receives the signer, kind, number (view, height or position) and digest of a signature."""
 
 
 class SimulatedAdversary(Adversary, Observer):
@@ -53,14 +47,11 @@ class ByzantineObserver(Observer):
 
 
 class RecordingSigner:
-    """A signer that reports each protocol signature to a callback."""
+    """A signer that adds each of its votes to the history of the vote's epoch."""
 
-    def __init__(self, signer: Signer, index: ValidatorIndex, genesis: Genesis, on_signed: OnSigned) -> None:
-        self._prefix = genesis.chain_id + genesis.committee.epoch.to_bytes(8, "big")
-        """Signatures for other chains or epochs are invalid here, so they are not reported (G2)."""
+    def __init__(self, signer: Signer, history: RunHistory) -> None:
         self._signer = signer
-        self._index = index
-        self._on_signed = on_signed
+        self._history = history
 
     @property
     def public_key(self) -> bytes:
@@ -68,7 +59,9 @@ class RecordingSigner:
 
     def sign(self, message: bytes) -> bytes:
         # The layout is a 4-byte tag, chain id, epoch, kind, number and digest (see `compute_signing_bytes`).
-        if len(message) == SIGNING_BYTES and message[4:44] == self._prefix:
-            kind, number = SignatureKind(message[44]), int.from_bytes(message[45:53], "big")
-            self._on_signed(self._index, kind, number, message[53:])
+        if len(message) == SIGNING_BYTES and message[4:36] == self._history.genesis.chain_id:
+            epoch = self._history.epochs.get(int.from_bytes(message[36:44], "big"))
+            if epoch is not None and self.public_key in epoch.public_keys:
+                kind, number = SignatureKind(message[44]), int.from_bytes(message[45:53], "big")
+                epoch.add_signed(epoch.public_keys.index(self.public_key), kind, number, message[53:])
         return self._signer.sign(message)

@@ -10,9 +10,9 @@ from typing import Any
 from sequencer.byzantine.behaviour import Behaviour, filter_event, rewrite_effects
 from sequencer.byzantine.host import Adversary
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
 from sequencer.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.types.effects import Effect, Send
-from sequencer.replica.replica import Replica
 from sequencer.types.events import Event
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import ValidatorId, ValidatorIndex

@@ -6,10 +6,10 @@ import random
 
 from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.boundary_leader import BoundaryLeader
-from sequencer.byzantine.closing_withholder import ClosingWithholder
-from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.censoring_leader import CensoringLeader
+from sequencer.byzantine.closing_withholder import ClosingWithholder
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
+from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
 from sequencer.byzantine.false_have import FalseHave
 from sequencer.byzantine.flooding_peer import FloodingPeer
@@ -61,7 +61,11 @@ MAX_BEHAVIOURS_PER_VALIDATOR = 2
 
 
 def draw_behaviours(
-    rng: random.Random, committee: Committee, members: frozenset[ValidatorIndex], names: tuple[str, ...], has_epochs: bool = False
+    rng: random.Random,
+    committee: Committee,
+    members: frozenset[ValidatorIndex],
+    names: tuple[str, ...],
+    has_epochs: bool = False,
 ) -> dict[ValidatorIndex, tuple[str, ...]]:
     """Assign behaviours from `names`, or from all behaviours if it is empty, to each validator in `members`.
 

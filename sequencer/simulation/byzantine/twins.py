@@ -14,7 +14,7 @@ from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.effects import Broadcast, Effect, Send
 from sequencer.types.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.primitives import ValidatorId
 
 REGROUP_SECONDS = (1, 5)
 """The range of the time between reassignments of the peers."""
@@ -27,7 +27,7 @@ class Twins(SimulatedBehaviour):
 
     def start(self) -> None:
         self._first_peers = frozenset(self.peers)
-        self._second_peers: frozenset[ValidatorIndex] = frozenset()
+        self._second_peers: frozenset[ValidatorId] = frozenset()
         self._second = TwinNode(self.node, self._send_from_second)
         self._second.boot()
         self._regroup()
@@ -54,7 +54,7 @@ class Twins(SimulatedBehaviour):
             return ()
         return (effect,)
 
-    def _send_from_second(self, peers: tuple[ValidatorIndex, ...], message: PeerMessage) -> None:
+    def _send_from_second(self, peers: tuple[ValidatorId, ...], message: PeerMessage) -> None:
         for peer in peers:
             if peer in self._second_peers:
                 self.send(peer, message)
@@ -69,13 +69,12 @@ class Twins(SimulatedBehaviour):
 class TwinNode(SimulatedNode):
     """The second twin. It has its own replica and disk, and uses the first twin's connections through `send`."""
 
-    def __init__(self, first: ByzantineNode, send: Callable[[tuple[ValidatorIndex, ...], PeerMessage], None]) -> None:
+    def __init__(self, first: ByzantineNode, send: Callable[[tuple[ValidatorId, ...], PeerMessage], None]) -> None:
         super().__init__(first.environment, first.config, first.index, 0)
-        self._peers = tuple(index for index in range(first.config.genesis.committee.size) if index != first.index)
         self._send = send
 
     def _on_send(self, effect: Send) -> None:
         self._send((effect.peer,), effect.message)
 
     def _on_broadcast(self, effect: Broadcast) -> None:
-        self._send(self._peers, effect.message)
+        self._send(tuple(peer for node, peer in self.directory.ids.items() if node != self.index), effect.message)

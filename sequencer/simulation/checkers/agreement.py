@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader, FinalizedBlock
@@ -24,9 +25,9 @@ if TYPE_CHECKING:
 class CertificateChecker(Observer):
     """Checks that certificates do not conflict and that finalized blocks form one chain (I1, I2, I3, I4, I6, I7)."""
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
-        self._finalized: dict[Height, Digest] = {0: history.genesis.header.digest}
+        self._finalized: dict[Height, Digest] = {history.base.height: history.base.digest}
         history.listen(self._on_certificate)
 
     def _on_certificate(self, kind: VoteKind, view: View, digest: Digest, node: int) -> None:
@@ -79,6 +80,8 @@ class CertificateChecker(Observer):
     def check_end(self) -> None:
         """Check that every delivered block was finalized (I1, I7)."""
         for height, block in sorted(self._history.log.items()):
+            if block.header.epoch != self._history.number:
+                continue
             known = self._finalized.get(height)
             if known is not None and known != block.header.digest:
                 self._history.report("I1", height, -1, "a delivered block is not the finalized one")
@@ -107,7 +110,7 @@ class OrderChecker(Observer):
         parent = self._history.headers.get(block.header.parent_digest)
         if parent is None:
             return  # CertificateChecker reports an unknown parent (I6).
-        expected = order_positions(self._history.committee.seed, block.header, parent)
+        expected = order_positions(self._history.epochs[block.header.epoch].committee.seed, block.header, parent)
         actual = [(batch.header.lane, batch.header.position) for batch in block.batches]
         if sorted(actual) != sorted(expected):
             held = node.store.durable.batches
@@ -161,7 +164,7 @@ class PrefixChecker(Observer):
             self._history.report("I5", block.header.height, node, "delivered a different batch sequence")
 
     def _check_monotone(self, node: int, header: BlockHeader) -> None:
-        before = self._newest[node]
+        before = self._newest[node].get_base(len(header.cut))
         if header.height != before.height + 1 or header.parent_digest != before.digest:
             self._history.report("I5", header.height, node, f"delivered after height {before.height}")
         if header.view <= before.view or header.time_ms <= before.time_ms:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader, Proposal
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 class AvailabilityChecker(Observer):
     """Checks that a correct validator has stored each batch of a block by the time the block is notarized (I8)."""
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         history.listen(self._on_certificate)
 
@@ -51,7 +51,7 @@ class HaveChecker(Observer):
 
     sent_types = (Have, Hello)
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._announced: list[dict[tuple[int, int], Digest]] = [{} for _ in range(validators)]
         self._checked: list[set[Digest]] = [set() for _ in range(validators)]
@@ -87,7 +87,7 @@ class VoteAvailabilityChecker(Observer):
     received_types = (Have, Hello)
     effect_types = (PersistBatch, PersistBlock, PersistVote)
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._haves: list[dict[Digest, set[int]]] = [{} for _ in range(validators)]
         """Per node: the peers that have announced each batch since the node started."""
@@ -150,7 +150,7 @@ class ProposedTipMonitor(DecisionMonitor, Observer):
     batches itself. A lane that the leader knows to be forked must not advance.
     """
 
-    def __init__(self, history: RunHistory, haves: VoteAvailabilityChecker, validators: int) -> None:
+    def __init__(self, history: EpochHistory, haves: VoteAvailabilityChecker, validators: int) -> None:
         self._history = history
         self._haves = haves
         self._forked: list[set[int]] = [set() for _ in range(validators)]
@@ -179,7 +179,7 @@ class ProposedTipMonitor(DecisionMonitor, Observer):
                 report("P2", header.view, node.index, detail)
 
 
-def _get_advances(history: RunHistory, digest: Digest) -> list[tuple[int, int, Tip]]:
+def _get_advances(history: EpochHistory, digest: Digest) -> list[tuple[int, int, Tip]]:
     """Return (lane, first new position, new tip) of every lane that the block advances."""
     header = history.headers.get(digest)
     parent = None if header is None else history.headers.get(header.parent_digest)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.block import BlockHeader
@@ -50,13 +51,14 @@ class CommitmentChecker(Observer):
             self._history.report("E2", message.height, node.index, detail)
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
-        if not self._history.is_quorum(set(certificate.signers)):
+        epoch = self._history.epochs[certificate.epoch]
+        if not epoch.is_quorum(set(certificate.signers)):
             self._history.report("E2", certificate.height, node.index, "commitment certificate lacks a quorum")
         message = compute_signing_bytes(
             self._genesis.chain_id, certificate.epoch, SignatureKind.COMMITMENT, certificate.height, certificate.digest
         )
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
-            if not self._history.verify(signer, message, signature):
+            if not epoch.verify(signer, message, signature):
                 detail = f"commitment certificate has an invalid signature for validator {signer}"
                 self._history.report("E2", certificate.height, node.index, detail)
 
@@ -87,14 +89,14 @@ class CommitmentChecker(Observer):
         return is_checkpoint(self._history, block.header, height in self._heights_with_outcomes)
 
 
-def is_checkpoint(history: RunHistory, header: BlockHeader, has_outcomes: bool) -> bool | None:
+def is_checkpoint(history: RunHistory | EpochHistory, header: BlockHeader, has_outcomes: bool) -> bool | None:
     """Return whether the block has content or starts a commitment interval, or None if its parent is unknown."""
     parent = history.headers.get(header.parent_digest)
     if parent is None and header.height != 1:
         return None
     parent = parent or history.genesis.header
     interval_ms = history.genesis.parameters.commitment_interval_ms
-    return checkpoints.is_checkpoint(header, parent, has_outcomes, interval_ms)
+    return header.is_closing or checkpoints.is_checkpoint(header, parent, has_outcomes, interval_ms)
 
 
 class CheckpointSigningChecker(Observer):
@@ -102,7 +104,7 @@ class CheckpointSigningChecker(Observer):
 
     effect_types = (StoreExecution,)
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._due: list[Height] = []
         """Checkpoints executed during the current event."""
@@ -131,5 +133,7 @@ class CheckpointSigningChecker(Observer):
 
 
 def _can_sign(node: SimulatedNode) -> bool:
-    statistics = None if node.replica is None else node.replica.get_statistics()
-    return statistics is not None and statistics.observer_reason is None and statistics.alarm is None
+    replica = node.replica
+    if replica is None or replica.follower.epoch > replica.committee.epoch:
+        return False  # The epoch is over (E6).
+    return replica.observer_reason is None and replica.get_alarm() is None

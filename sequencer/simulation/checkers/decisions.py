@@ -13,7 +13,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_view_record
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.effects import Broadcast, Effect, PersistVote
@@ -39,7 +39,7 @@ _PERSIST_RULES = {
 class VoteMonitor(DecisionMonitor):
     """Checks that votes are unique, belong to the current view and are logged first (V1, V2, V10-V12, C3, C4)."""
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
 
     def on_vote(self, node: SimulatedNode, model: ValidatorModel, vote: Vote) -> None:
@@ -87,7 +87,7 @@ class VoteMonitor(DecisionMonitor):
         self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
     ) -> None:
         """Check that each new vote or proposal is persisted before it is broadcast (P5, V10, V11, V12)."""
-        if event is None:
+        if event is None and not model.is_installing:
             self._check_start(node, model)
         written: set[tuple[RecordKind, View]] = set()
         for index, effect in enumerate(effects):
@@ -117,7 +117,7 @@ class VoteMonitor(DecisionMonitor):
 class ProposalMonitor(DecisionMonitor):
     """Checks the leader, parent, justification, cut and timing of each proposal (E7, P1, P3-P5, V5)."""
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._parameters = history.genesis.parameters
 
@@ -185,10 +185,12 @@ class ProposalMonitor(DecisionMonitor):
         if header.time_ms != voting.compute_block_time(parent, now.wall_ms):
             report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
         received_ms = model.proposals[parent.view][1] if parent.view in model.proposals else 0
-        if header.cut == parent.cut:
+        if parent.flags:
+            due_ms = model.entered_ms  # A suffix block is not paced (E4).
+        elif header.cut == parent.cut:
             due_ms = model.entered_ms + self._get_idle_ms(model, parent)
         else:
-            grandparent = self._history.headers.get(parent.parent_digest, self._history.genesis.header)
+            grandparent = self._history.headers.get(parent.parent_digest, parent) if parent.view else parent
             pace_ms = voting.compute_pace(parent, grandparent, self._parameters.pace_ms)
             due_ms = max(model.entered_ms, received_ms + pace_ms)
         if view == model.view and now.mono_ms < due_ms:
@@ -204,7 +206,7 @@ class ProposalMonitor(DecisionMonitor):
         return self._parameters.idle_ms
 
 
-def check_conflict(history: RunHistory, node: int, model: ValidatorModel, kind: int, view: View) -> bool:
+def check_conflict(history: EpochHistory, node: int, model: ValidatorModel, kind: int, view: View) -> bool:
     """Report an earlier signature in the view that forbids a new one of `kind`, and return whether there is one."""
     conflict = voting.find_conflict(kind, view, model.signed)
     if conflict is None:
@@ -215,7 +217,7 @@ def check_conflict(history: RunHistory, node: int, model: ValidatorModel, kind: 
     return True
 
 
-def find_cause(history: RunHistory, model: ValidatorModel, view: View) -> tuple[str, str]:
+def find_cause(history: EpochHistory, model: ValidatorModel, view: View) -> tuple[str, str]:
     """Return the likely rule and cause when a validator acts on a certificate for `view` that it cannot have."""
     if view in model.bad_signatures:
         return model.bad_signatures[view], "it counted a vote that the sending peer did not sign"
@@ -244,7 +246,7 @@ class JustificationMonitor(DecisionMonitor):
     logged votes alone may not be enough to rebuild them.
     """
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._logged: list[set[tuple[VoteKind, View]]] = [set() for _ in range(validators)]
         """Per validator: the certificates that it has logged or queued for logging."""
@@ -253,7 +255,8 @@ class JustificationMonitor(DecisionMonitor):
         self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]
     ) -> None:
         if event is None:
-            self._logged[node.index] = set(node.store.durable.certificates)
+            durable = node.store.durable
+            self._logged[node.index] = set(durable.certificates) if durable.epoch == self._history.number else set()
         for effect in effects:
             if isinstance(effect, PersistVote) and is_view_record(effect.record):
                 self._logged[node.index].update((held.kind, held.view) for held in effect.certificates)

@@ -11,14 +11,14 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
 from sequencer.crypto.signatures import Verifier
-from sequencer.errors import VerificationError
-from sequencer.light import verify_evidence
+from sequencer.errors import DecodeError, VerificationError
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
-from sequencer.types.evidence import Evidence, EvidenceKind, encode_evidence
+from sequencer.types.evidence import Evidence, EvidenceKind, decode_evidence, encode_evidence
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
@@ -49,7 +49,8 @@ class EvidenceChecker(Observer):
     def __init__(self, history: RunHistory, verifier: Verifier) -> None:
         self._history = history
         self._verifier = verifier
-        self._proven: dict[tuple[EvidenceKind, int, int], None] = {}
+        self._proven: dict[tuple[EvidenceKind, int, int, int], int] = {}
+        """The time in microseconds at which each (kind, node, epoch, number) was first proven."""
 
     @property
     def count(self) -> int:
@@ -59,20 +60,20 @@ class EvidenceChecker(Observer):
     @property
     def rules(self) -> tuple[str, ...]:
         """The sorted ids of the rules for which evidence exists."""
-        return tuple(sorted({kind.rule for kind, _, _ in self._proven}))
+        return tuple(sorted({kind.rule for kind, *_ in self._proven}))
 
     def is_proven(self, signer: int, rules: tuple[str, ...]) -> bool:
         """Return whether an honest node has evidence that `signer` broke one of `rules`."""
-        return any(kind.rule in rules and offender == signer for kind, offender, _ in self._proven)
+        return any(kind.rule in rules and offender == signer for kind, offender, *_ in self._proven)
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         if node.index in self._history.faulty:
             return
-        rule, signer = evidence.kind.rule, evidence.signer
-        self._proven[(evidence.kind, signer, evidence.number)] = None
+        rule, signer = evidence.kind.rule, self._history.epochs[evidence.epoch].nodes[evidence.signer]
+        self._proven.setdefault((evidence.kind, signer, evidence.epoch, evidence.number), self._history.now_us)
         try:
-            verify_evidence(encode_evidence(evidence), self._history.genesis, self._verifier)
-        except VerificationError as error:
+            decode_evidence(encode_evidence(evidence)).verify(self._history.genesis, self._verifier, self._history)
+        except (DecodeError, VerificationError) as error:
             self._history.report(rule, evidence.number, node.index, f"stored invalid evidence: {error}")
         if signer not in self._history.faulty:
             self._history.report(rule, evidence.number, node.index, f"has evidence against honest validator {signer}")
@@ -87,14 +88,14 @@ class EquivocationChecker(Observer):
     received_types = (Vote, Proposal, Batch)
 
     def __init__(
-        self, history: RunHistory, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]
+        self, history: EpochHistory, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]
     ) -> None:
-        """`behaviours` maps each Byzantine validator to the names of its behaviours."""
+        """`behaviours` maps the number of each Byzantine node to the names of its behaviours."""
         self._history = history
         self._evidence = evidence
         self._expected_rules = {
             peer: {rule for name in names for rule in _RULES_BY_BEHAVIOUR.get(name, ())}
-            for peer, names in behaviours.items()
+            for peer, names in enumerate(behaviours.get(node, ()) for node in history.nodes)
         }
         self._first: dict[tuple[int, int, tuple[str, ...], int], tuple[int, SignedMessage]] = {}
         """The first message and its arrival time, keyed by (receiver, signer, rules, view or position)."""
@@ -117,13 +118,13 @@ class EquivocationChecker(Observer):
     def check_end(self) -> None:
         """Report repeated equivocation for which no node has evidence."""
         for (node, peer, rules), numbers in self._offences.items():
-            if len(numbers) >= MIN_EQUIVOCATIONS and not self._evidence.is_proven(peer, rules):
+            if len(numbers) >= MIN_EQUIVOCATIONS and not self._evidence.is_proven(self._history.nodes[peer], rules):
                 detail = f"received {len(numbers)} equivocations by validator {peer}, but no node has evidence"
                 self._history.report(rules[0], min(numbers), node, detail)
 
     def _is_signed(self, signer: int, message: SignedMessage) -> bool:
         genesis = self._history.genesis
-        signed = compute_signing_bytes(genesis.chain_id, genesis.committee.epoch, *_get_signed_fields(message))
+        signed = compute_signing_bytes(genesis.chain_id, self._history.number, *_get_signed_fields(message))
         return self._history.verify(signer, signed, message.signature)
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel, is_stale
 from sequencer.types.effects import Broadcast, Effect
 from sequencer.types.events import Event, MessageReceived
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 class ForwardingMonitor(DecisionMonitor):
     """Checks that certificates are sent to the next leader, to lagging peers and to newly connected peers."""
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._parameters = history.genesis.parameters
         self._sent_ms: list[dict[tuple[int, View], int]] = [{} for _ in range(validators)]
@@ -55,7 +55,7 @@ class ForwardingMonitor(DecisionMonitor):
         waited_ms = node.get_instant().mono_ms - model.certain_entered_ms if model.certain_view == view else 0
         if waited_ms < PROPOSAL_TIMEOUTS * self._parameters.view_timeout_base_ms:
             return
-        leader = self._history.genesis.committee.get_leader(view)
+        leader = self._history.node_committee.get_leader(view)
         is_informed = leader == node.index or model.peer_views.get(leader, 0) >= view or view in model.proposals
         if not is_informed and (leader, view - 1) not in self._sent_ms[node.index]:
             self._history.report("F1", view, node.index, f"did not forward its entry certificate to leader {leader}")
@@ -78,14 +78,15 @@ class ForwardingMonitor(DecisionMonitor):
             report("F5", missing[0][1], node.index, f"hello lacks a {missing[0][0].name.lower()} certificate")
         included_votes = {(RecordKind(vote.kind), vote.view) for vote in hello.votes}
         own = {key for key in model.signed if key[1] > view and key[0] is not RecordKind.PROPOSAL}
-        if (
-            own - included_votes
-            and len(included_votes) < MAX_HELLO_VOTES
-            and node.replica is not None
-            and node.replica.observer_reason is None
-        ):
+        if own - included_votes and len(included_votes) < MAX_HELLO_VOTES and self._is_voting(node, hello):
             kind, number = min(own - included_votes)
             report("F5", number, node.index, f"hello lacks a logged {kind.name.lower()} vote")
+
+    def _is_voting(self, node: SimulatedNode, hello: Hello) -> bool:
+        """Return false for an observer, and once the closing block is final or the epoch is over (E4, E6)."""
+        finalized = self._history.headers.get(hello.finalized_digest)
+        is_over = hello.newest_epoch > hello.epoch or (finalized is not None and finalized.flags != 0)
+        return not is_over and node.replica is not None and node.replica.observer_reason is None
 
     def on_decided(
         self, node: SimulatedNode, model: ValidatorModel, event: Event | None, effects: tuple[Effect, ...]

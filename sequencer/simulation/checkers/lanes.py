@@ -13,7 +13,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.types.batch import Batch
 from sequencer.types.effects import Effect, PersistVote, Send
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 class LaneMonitor(DecisionMonitor):
     """Checks that lanes grow and are pushed in order, and that only valid or referenced batches are accepted."""
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._parameters = history.genesis.parameters
         self._tips: list[Tip | None] = [None] * validators
@@ -76,10 +76,11 @@ class LaneMonitor(DecisionMonitor):
             self._check_resent(node, model, event.peer, effects)
 
     def _find_own_tip(self, node: SimulatedNode) -> Tip:
-        durable = node.store.durable
-        tips = [Tip(b.header.position, b.digest) for b in durable.batches.values() if b.header.lane == node.index]
-        tips += [block.header.cut[node.index] for block in durable.blocks.values()]
-        return max(tips, default=self._history.genesis.header.cut[node.index])
+        durable, epoch = node.store.durable, self._history.number
+        own = (b for b in durable.batches.values() if (b.header.epoch, b.header.lane) == (epoch, node.index))
+        tips = [Tip(batch.header.position, batch.digest) for batch in own]
+        tips += [block.header.cut[node.index] for block in durable.blocks.values() if block.header.epoch == epoch]
+        return max(tips, default=self._history.base.cut[node.index])
 
     def _on_created(self, node: SimulatedNode, model: ValidatorModel, batch: Batch) -> None:
         header, tip, report = batch.header, self._tips[node.index], self._history.report

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, Proposal
@@ -162,7 +162,7 @@ class DecisionMonitor:
 class ModelTracker(Observer):
     """Maintains one `ValidatorModel` per validator and calls the monitors for the honest ones."""
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self.models = [ValidatorModel() for _ in range(validators)]
         self._vote: list[Callable[..., None]] = []
@@ -203,13 +203,15 @@ class ModelTracker(Observer):
     def on_boot(self, node: SimulatedNode) -> None:
         """Rebuild the model from the validator's disk (R1)."""
         model = self.models[node.index] = ValidatorModel()
-        durable = node.store.durable
-        model.installed_view = 0 if durable.snapshot is None else durable.snapshot.header.view
-        final = [block.finalization.view for block in durable.blocks.values() if block.finalization is not None]
+        durable, epoch = node.store.durable, self._history.number
+        if durable.snapshot is not None and durable.snapshot.header.epoch == epoch:
+            model.installed_view = durable.snapshot.header.view
+        certified = (block.finalization for block in durable.blocks.values() if block.finalization is not None)
+        final = [certificate.view for certificate in certified if certificate.epoch == epoch]
         # The replica may resume from a stored finalization that is older than its snapshot.
         model.certain_finalized_view = max(final, default=model.installed_view)
         model.finalized_view = max(model.certain_finalized_view, model.installed_view)
-        records = [r for r in durable.votes if r.epoch == self._history.genesis.committee.epoch and is_view_record(r)]
+        records = [r for r in durable.votes if r.epoch == epoch and is_view_record(r)]
         model.signed = {(record.kind, record.number) for record in records}
         model.logged = frozenset(model.signed)
         highest = max((record.number for record in records), default=0)
@@ -218,8 +220,9 @@ class ModelTracker(Observer):
         )
         model.entered_ms = model.certain_entered_ms = node.get_instant().mono_ms
         for batch in durable.batches.values():
-            model.record_have(node.index, batch.header.lane, batch.header.position)
-        for certificate in durable.certificates.values():
+            if batch.header.epoch == epoch:
+                model.record_have(node.index, batch.header.lane, batch.header.position)
+        for certificate in durable.certificates.values() if durable.epoch == epoch else ():
             self._add_certificate(node, model, certificate.kind, certificate.view, certificate.digest)
         for record in sorted(records, key=lambda record: (record.number, record.kind)):
             if record.kind is not RecordKind.PROPOSAL and record.number > model.finalized_view:
@@ -409,7 +412,7 @@ class ModelTracker(Observer):
 
     def _learn_proposal(self, node: SimulatedNode, model: ValidatorModel, peer: int, proposal: Proposal) -> None:
         model.peer_views[peer] = max(proposal.header.view, model.peer_views.get(peer, 0))
-        is_leader = peer == self._history.genesis.committee.get_leader(proposal.header.view)
+        is_leader = peer == self._history.node_committee.get_leader(proposal.header.view)
         is_authentic = is_leader and self._is_valid(peer, proposal)
         if is_authentic:
             model.proposed_blocks.add((proposal.header.view, proposal.header.digest))

@@ -1,11 +1,11 @@
-"""Wire up the monitors, which check each validator's decisions against a model of its knowledge."""
+"""Wire up the monitors, which check each validator's decisions in an epoch against a model of its knowledge."""
 
 from __future__ import annotations
 
 from sequencer.simulation.checkers.availability import ProposedTipMonitor, VoteAvailabilityChecker
 from sequencer.simulation.checkers.decisions import JustificationMonitor, ProposalMonitor, VoteMonitor
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.forwarding import ForwardingMonitor
-from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.checkers.lanes import LaneMonitor
 from sequencer.simulation.checkers.model import ModelTracker
 from sequencer.simulation.checkers.signing import SignatureValidityChecker
@@ -13,7 +13,7 @@ from sequencer.simulation.checkers.timing import TimeoutMonitor
 from sequencer.simulation.runtime.node import Observer
 
 
-def make_monitors(history: RunHistory, validators: int) -> tuple[Observer, ...]:
+def make_monitors(history: EpochHistory, validators: int) -> tuple[Observer, ...]:
     """Return the observers that the simulator must attach, in order, to run all monitors."""
     haves = VoteAvailabilityChecker(history, validators)
     tracker = ModelTracker(history, validators)

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.store import StoreRecord
@@ -142,7 +143,7 @@ class BanChecker(Observer):
 
     received_types = (Certificate,)
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._forged: Counter[int] = Counter()
         """The number of invalid certificates received from each sender."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
@@ -27,7 +27,7 @@ class SignatureValidityChecker(Observer):
 
     sent_types = (Vote, Batch, CommitmentVote, Proposal, Certificate, Hello)
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._checked: set[bytes] = set()
         self._certificates: set[tuple[object, ...]] = set()
@@ -80,9 +80,7 @@ class SignatureValidityChecker(Observer):
             fields = (certificate.epoch, certificate.kind, view, certificate.digest, signature)
             if self._is_signature(signer, *fields):
                 continue
-            others = [
-                other for other in range(len(self._history.genesis.validators)) if self._is_signature(other, *fields)
-            ]
+            others = [other for other in range(len(self._history.nodes)) if self._is_signature(other, *fields)]
             if others:
                 report("G4", view, node, f"attributed the vote of validator {others[0]} to validator {signer}")
             else:

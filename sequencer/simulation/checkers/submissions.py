@@ -45,7 +45,10 @@ class SubmissionChecker(Observer):
         """Per validator: the ids of the items in its own durable batches."""
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
-        if isinstance(record, Batch) and record.header.lane == node.index:
+        if (
+            isinstance(record, Batch)
+            and self._history.epochs[record.header.epoch].nodes[record.header.lane] == node.index
+        ):
             self._batched[node.index].update(self._list_ids(record))
 
     def _list_ids(self, batch: Batch) -> list[Digest]:

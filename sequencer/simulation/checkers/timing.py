@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.model import DecisionMonitor, ValidatorModel
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND
 from sequencer.types.primitives import View
@@ -33,9 +33,9 @@ MAX_LATE_MS = 300
 class TimeoutMonitor(DecisionMonitor):
     """Checks that a validator nullifies neither too early nor too late, and does not resend too often."""
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
-        self._committee = history.genesis.committee
+        self._committee = history.node_committee
         self._parameters = history.genesis.parameters
         self._min_timeout = timeouts.ViewTimeout(
             history.committee, self._parameters.view_timeout_base_ms, self._parameters.max_view_timeout_ms

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader, Proposal
+from sequencer.types.block import FLAG_OPTIMISTIC, BlockHeader, Proposal
 from sequencer.types.commitment import CommitmentVote
 from sequencer.types.effects import Effect, PersistVote
 from sequencer.types.peer_messages import Hello, PeerMessage
@@ -35,7 +35,7 @@ class DoubleSignChecker(Observer):
 
     sent_types = (Vote, Proposal, CommitmentVote, Hello, Batch)
 
-    def __init__(self, history: RunHistory, validators: int) -> None:
+    def __init__(self, history: EpochHistory, validators: int) -> None:
         self._history = history
         self._signed: list[dict[tuple[RecordKind, int], Digest]] = [{} for _ in range(validators)]
         """Per validator: everything that it has signed and sent, including before a crash."""
@@ -53,7 +53,7 @@ class DoubleSignChecker(Observer):
         views = [
             record.number
             for record in node.store.vote_log
-            if record.kind in _VIEW_KINDS and record.epoch == self._history.genesis.committee.epoch
+            if record.kind in _VIEW_KINDS and record.epoch == self._history.number
         ]
         self._floor[node.index] = self._view[node.index] = max(views, default=0)
 
@@ -120,12 +120,12 @@ class DoubleSignChecker(Observer):
 
 
 class VotingRulesChecker(Observer):
-    """Checks that notarize votes are only for valid blocks that extend a notarized parent (V2-V5, V7, V9)."""
+    """Checks that notarize votes are only for valid blocks that extend a notarized parent (V2-V9, E3, E4)."""
 
     sent_types = (Vote, Hello)
     effect_types = (PersistVote,)
 
-    def __init__(self, history: RunHistory) -> None:
+    def __init__(self, history: EpochHistory) -> None:
         self._history = history
         self._max_advance = history.genesis.parameters.max_lane_advance
         self._drift_ms = history.genesis.parameters.max_clock_drift_ms
@@ -166,12 +166,16 @@ class VotingRulesChecker(Observer):
 
     def _check_header(self, node: SimulatedNode, header: BlockHeader) -> None:
         report, view = self._history.report, header.view
-        if header.flags:
+        if header.flags & FLAG_OPTIMISTIC:
             report("V9", view, node.index, f"the block has the unknown flags {header.flags:#x}")
         parent = self._history.headers.get(header.parent_digest)
         if parent is None or not voting.is_height_valid(header, parent):
             report("V4", view, node.index, "the height is not the parent's plus 1")
             return
+        if header.flags != (flags := self._history.get_flags(header, parent)):
+            report("E3", view, node.index, f"the block has the flags {header.flags:#x} instead of {flags:#x}")
+        if header.is_suffix and header.cut != parent.cut:
+            report("E4", view, node.index, "the suffix block orders batches")
         for lane in voting.list_invalid_lanes(header, parent, self._max_advance):
             detail = f"lane {lane} moves from {parent.cut[lane].position} to {header.cut[lane].position}"
             report("V5", view, node.index, detail)

@@ -18,10 +18,9 @@ from sequencer.simulation.runtime.scheduler import HEAL_US
 from sequencer.simulation.workload import ASSETS
 from sequencer.types.attestation import Attestation, ExecutorVote, RootAttestation, Verdict, VerdictAttestation
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.effects import Broadcast, PublishExecutorVotes, PublishItems, Send, StoreExecution
+from sequencer.types.effects import PublishExecutorVotes, PublishItems, StoreExecution
 from sequencer.types.events import Event
 from sequencer.types.leaves import MerklePath
-from sequencer.types.peer_messages import GetBatches, SyncRequest
 from sequencer.types.primitives import Height
 
 
@@ -37,14 +36,6 @@ class Executor(SimulatedNode):
         self.identity = config.executor
         self.deviations = 0
         """How often the executor departed from the protocol."""
-
-    def _on_send(self, effect: Send) -> None:
-        if isinstance(effect.message, SyncRequest | GetBatches):  # Validators accept only requests from followers.
-            super()._on_send(effect)
-
-    def _on_broadcast(self, effect: Broadcast) -> None:
-        for peer in range(self._environment.network.validators):
-            self._on_send(Send(peer, effect.message))
 
 
 class DeadExecutor(Executor):

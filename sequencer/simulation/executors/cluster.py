@@ -62,7 +62,7 @@ class ExecutorCluster:
                     follower, executor=ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name))
                 )
                 kind = faulty[position] if position < len(faulty) else Executor
-                index = len(genesis.validators) + len(self.nodes)
+                index = environment.network.validators + len(self.nodes)
                 self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
 
     @property

@@ -119,6 +119,8 @@ class FaultKind:
     """Whether a fault needs exactly one node and one different target."""
     targets_executors: bool = False
     """Whether the fault applies to executors. Only then does its context list them among the nodes."""
+    needs_epochs: bool = False
+    """Whether only the runs with short epochs can have it."""
 
     def verify(self, fault: Fault) -> None:
         """Raise `LocalError` if the fault, which may come from a replay file, cannot be injected."""

@@ -9,15 +9,17 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from sequencer.simulation.faults import clocks, disk, executors, network, process
+from sequencer.simulation.faults import boundary, clocks, disk, executors, network, process
 from sequencer.simulation.faults.fault import Fault, FaultKind, PlanContext
 from sequencer.simulation.faults.roles import Roles
 
 SWARM_SHARE = 0.3
 """The probability that a seed enables an allowed kind."""
+BOUNDARY_SHARE = 0.6
+"""The same for the faults at the end of an epoch, in the seeds that have epochs."""
 
 CATALOGUE: dict[str, FaultKind] = {
-    kind.name: kind for family in (process, disk, clocks, network, executors) for kind in family.KINDS
+    kind.name: kind for family in (process, disk, clocks, network, executors, boundary) for kind in family.KINDS
 }
 """Every kind by name."""
 ALL_FAULTS: tuple[str, ...] = tuple(CATALOGUE)
@@ -25,7 +27,13 @@ ALL_FAULTS: tuple[str, ...] = tuple(CATALOGUE)
 
 
 def plan_faults(
-    seed: int, validators: int, roles: Roles, drift_ms: int, kinds: Sequence[str], executor_count: int = 0
+    seed: int,
+    validators: int,
+    roles: Roles,
+    drift_ms: int,
+    kinds: Sequence[str],
+    executor_count: int = 0,
+    has_epochs: bool = False,
 ) -> tuple[Fault, ...]:
     """Return the faults of the allowed `kinds` for one seed, sorted by start time."""
     plan: list[Fault] = []
@@ -33,7 +41,7 @@ def plan_faults(
     followers = tuple(range(validators, validators + executor_count))
     for name in kinds:
         rng = random.Random(f"{seed}/faults/{ALL_FAULTS.index(name)}")
-        if rng.random() < SWARM_SHARE:
+        if rng.random() < (BOUNDARY_SHARE * has_epochs if CATALOGUE[name].needs_epochs else SWARM_SHARE):
             context = PlanContext(rng, validators, correct, tuple(sorted(roles.unreliable)), drift_ms, followers)
             plan.extend(_draw_kind(CATALOGUE[name], context))
     return tuple(sorted(plan, key=lambda fault: (fault.start_us, ALL_FAULTS.index(fault.kind), fault.number)))

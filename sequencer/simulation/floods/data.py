@@ -111,7 +111,7 @@ class UnknownTipsLeader(Behaviour):
             return (effect,)
         tips = tuple(Tip(tip.position + 1, self.draw_digest()) for tip in proposal.header.cut)
         if self.serves_forks:
-            own = self.node.index
+            own = self.index
             tips = (
                 *proposal.header.cut[:own],
                 self._make_fork(proposal.header.cut[own]),
@@ -127,7 +127,7 @@ class UnknownTipsLeader(Behaviour):
                 found.append(self._forked_batches[digest])
                 digest = found[-1].header.parent
             if found:
-                self.send(event.peer, Batches(self.node.index, tuple(found)))
+                self.send(event.peer, Batches(self.index, tuple(found)))
         return True
 
     def _make_fork(self, floor: Tip) -> Tip:

@@ -68,7 +68,7 @@ class FloodHarness:
     def deliver(self, node: SimulatedNode, message: PeerMessage, peer: ValidatorIndex | None = None) -> None:
         """Deliver a message to any node immediately. The sender defaults to the attacker."""
         self.simulation.history.record_headers(message)
-        node.on_message(self.attacker.node.index if peer is None else peer, message)
+        node.on_message(self.attacker.index if peer is None else peer, message)
 
     def check_bounds(self) -> None:
         """Record the sizes of the victim's tables, and report a violation if one exceeds its bound."""
@@ -100,7 +100,7 @@ class FloodHarness:
 
     def attacker_leads(self, view: View) -> bool:
         """Return whether the attacker leads the view."""
-        return self.simulation.genesis.committee.get_leader(view) == self.attacker.node.index
+        return self.simulation.genesis.committee.get_leader(view) == self.attacker.index
 
     def make_item(self, account: int, channel: int, sequence: int, operations: int = 1) -> bytes:
         """Return an encoded, signed transaction that writes `operations` values."""

@@ -28,7 +28,8 @@ from sequencer.store.vote_log import encode_segment, make_genesis_mark
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.effects import PersistVote
+from sequencer.types.effects import PersistEpoch, PersistVote
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, encode_evidence
 
 SECTOR_BYTES = 512
@@ -44,7 +45,9 @@ class SimulatedSnapshot:
     commitment: Commitment
 
 
-StoreRecord: TypeAlias = Batch | FinalizedBlock | CommitmentCertificate | SimulatedSnapshot | Evidence
+StoreRecord: TypeAlias = (
+    Batch | FinalizedBlock | CommitmentCertificate | SimulatedSnapshot | Evidence | EpochChange | PersistEpoch
+)
 
 
 def frame_vote(effect: PersistVote) -> list[bytes]:
@@ -54,7 +57,7 @@ def frame_vote(effect: PersistVote) -> list[bytes]:
 
 
 def frame_record(record: StoreRecord) -> bytes:
-    """Return the block store's frame for a record. A snapshot file is approximated by a single frame."""
+    """Return the block store's frame for a record. Data that is kept in other files is approximated by one frame."""
     match record:
         case Batch():
             return encode_frame(FrameKind.BATCH, encode(record))
@@ -64,6 +67,10 @@ def frame_record(record: StoreRecord) -> bytes:
             return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
         case SimulatedSnapshot():
             return encode_frame(FrameKind.SNAPSHOT_METADATA, record.state)
+        case EpochChange():
+            return encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(record))
+        case PersistEpoch(epoch):
+            return encode_frame(FrameKind.SNAPSHOT_METADATA, encode(epoch))
         case _:
             return encode_frame(FrameKind.EVIDENCE, encode_evidence(record))
 

@@ -6,6 +6,8 @@ import enum
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from sequencer.types.effects import Effect
+
 
 class CrashPoint(str, enum.Enum):
     """A step in writing a record, syncing it and sending the messages that depend on it (D1)."""
@@ -47,3 +49,5 @@ class ScheduledCrash:
     kill: Callable[[], None]
     recipients: tuple[int, ...] = ()
     """For `SENDING`, the peers that still receive the broadcast."""
+    trigger: Callable[[Effect], bool] | None = None
+    """If set, crash points count only once the node has started to write an effect that satisfies this."""

@@ -1,4 +1,4 @@
-"""Serve blocks and batches from a simulated validator's store to followers, such as executors.
+"""Serve the contents of a simulated node's store to peers outside the validator mesh, such as executors.
 
 This is the counterpart of `sequencer.node.follower_server`, without its bandwidth limits. A request for a block that
 does not exist yet is long-polled.
@@ -6,17 +6,27 @@ does not exist yet is long-polled.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Protocol
 
 from sequencer.simulation.runtime.network import SimulatedNetwork
 from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.simulation.runtime.store import SimulatedStore
-from sequencer.sync.servers import make_batches_response, make_blocks_response
-from sequencer.types.effects import LoadBatches, LoadBlocks
+from sequencer.sync.servers import make_batches_response, make_blocks_response, make_chunk, make_offer
+from sequencer.types.effects import LoadBatches, LoadBlocks, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk
 from sequencer.types.events import BatchesLoaded
-from sequencer.types.peer_messages import GetBatches, PeerMessage, SyncRequest
+from sequencer.types.peer_messages import (
+    EpochChanges,
+    GetBatches,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    PeerMessage,
+    SyncRequest,
+)
 
 LONG_POLL_US = 1_500 * MILLISECOND
+REQUEST_TYPES = frozenset({SyncRequest, GetBatches, GetEpochChanges, GetSnapshot, GetSnapshotChunk})
 
 
 class _Validator(Protocol):
@@ -35,15 +45,22 @@ class SimulatedFollowerServer:
         self._requests: dict[int, SyncRequest] = {}
 
     def receive(self, peer: int, message: PeerMessage) -> None:
-        """Respond to a request for batches, or start the long poll of a request for blocks."""
-        if isinstance(message, GetBatches):
-            load = LoadBatches(0, message.lane, message.tip_digest, message.low, message.high)
-            loaded = BatchesLoaded(0, self._node.store.load_batches(load))
-            self._network.send(self._node.index, peer, make_batches_response(message.lane, loaded))
-        elif isinstance(message, SyncRequest):
-            self._requests[peer] = message
-            self._respond(peer, message, False)
-            self._scheduler.call_after(LONG_POLL_US, self._respond, peer, message, True)
+        """Respond to one of `REQUEST_TYPES`, or start the long poll of a request for blocks."""
+        store, send = self._node.store, partial(self._network.send, self._node.index, peer)
+        match message:
+            case GetBatches(lane, tip_digest, low, high):
+                loaded = BatchesLoaded(0, store.load_batches(LoadBatches(0, lane, tip_digest, low, high)))
+                send(make_batches_response(lane, loaded))
+            case GetEpochChanges(first):
+                send(EpochChanges(store.load_epoch_changes(LoadEpochChanges(0, first)).changes))
+            case GetSnapshot(above):
+                send(make_offer(store.load_snapshot(LoadSnapshot(0, above))))
+            case GetSnapshotChunk(height, index):
+                send(make_chunk(store.load_snapshot_chunk(LoadSnapshotChunk(0, height, index))))
+            case SyncRequest():
+                self._requests[peer] = message
+                self._respond(peer, message, False)
+                self._scheduler.call_after(LONG_POLL_US, self._respond, peer, message, True)
 
     def on_block(self) -> None:
         """Respond to the requests that were waiting for a newly stored block."""

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from math import log
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, Scheduler
 from sequencer.types.peer_messages import Channel, PeerMessage, get_channel
@@ -70,6 +70,15 @@ class Impairment:
     """Count the fault as fired only when a later message on the other channel arrives first."""
 
 
+class Route(NamedTuple):
+    """How one node uses its connection to another (E6)."""
+
+    peer: int | None
+    """The id under which its replica knows the other node, or None if it only serves that node's requests."""
+    is_mesh: bool
+    """Whether both accept each other as validators. Otherwise only requests for data and their responses pass."""
+
+
 @dataclass(eq=False, slots=True)
 class Link:
     """One direction of a connection, as its sender sees it."""
@@ -78,6 +87,8 @@ class Link:
     target: int
     rng: random.Random
     """The source of this direction's delays."""
+    route: Route
+    """It is fixed while the connection lasts."""
     is_open: bool = False
     """Whether the sender believes that the connection is open."""
     is_up: bool = False
@@ -136,13 +147,28 @@ class SimulatedNetwork:
         self._rng = random.Random(f"{seed}/connections")
         self._profile = profile
         self._endpoints: list[NetworkListener] = []
+        self.find_route: Callable[[int, int], Route] = self._find_fixed_route
+        """Maps (source, target) to the route that a new connection would have."""
         self._links = [
-            [Link(source, target, random.Random(f"{seed}/link/{source}/{target}")) for target in range(size)]
+            [
+                Link(source, target, random.Random(f"{seed}/link/{source}/{target}"), self.find_route(source, target))
+                for target in range(size)
+            ]
             for source in range(size)
         ]
         self._partitions: list[Partition] = []
         self.intercept: Callable[[int, int, PeerMessage], int | None] | None = None
         """A hook that maps (source, target, message) to a delay in microseconds, `LOST`, or None for the default."""
+
+    def _find_fixed_route(self, source: int, target: int) -> Route:
+        return Route(target if target < self.validators else None, max(source, target) < self.validators)
+
+    def update_routes(self, node: int) -> None:
+        """Break those of a node's connections whose routes are outdated. They are then dialled again."""
+        for peer in range(len(self._endpoints)):
+            links = (self._links[node][peer], self._links[peer][node])
+            if any(link.is_up and link.route != self.find_route(link.source, link.target) for link in links):
+                self.break_connection(min(node, peer), max(node, peer))
 
     def attach(self, endpoints: list[NetworkListener]) -> None:
         """Register the nodes and schedule the first dial of every connection."""
@@ -174,9 +200,9 @@ class SimulatedNetwork:
             self._scheduler.call_at(arrival_us, self._deliver, link, link.incarnation, message)
 
     def broadcast(self, source: int, message: PeerMessage) -> None:
-        """Send to every other validator."""
+        """Send to every node on the validator mesh."""
         for target in range(self.validators):
-            if target != source:
+            if target != source and self._links[source][target].route.is_mesh:
                 self.send(source, target, message)
 
     def _draw_delay(self, link: Link) -> int:
@@ -252,6 +278,7 @@ class SimulatedNetwork:
 
     def _open(self, link: Link) -> None:
         link.incarnation += 1
+        link.route = self.find_route(link.source, link.target)
         link.is_up = link.is_new = True
         opened_us = self._scheduler.now_us + self._rng.randint(1, 30 * MILLISECOND)
         back = self._links[link.target][link.source]

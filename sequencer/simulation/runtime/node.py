@@ -1,7 +1,8 @@
 """Drive one replica with a simulated disk, network and clock, and report its actions to an observer.
 
 This is the simulator's counterpart of `sequencer.node`. It performs the replica's effects in order. Effects that follow
-a write wait until the write is synced, and one sync covers all waiting writes (group commit, G5). A crash discards the
+a write wait until the write is synced, and one sync covers all waiting writes (group commit, G5). `PersistEpoch` is a
+barrier and has a sync of its own (E5). A crash discards the
 replica, the waiting effects and some of the unsynced records.
 """
 
@@ -10,7 +11,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import ClassVar
 
 from sequencer.errors import SequencerError
@@ -18,8 +19,9 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.simulation.runtime.clock import NodeClock
 from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
-from sequencer.simulation.runtime.follower_server import SimulatedFollowerServer
-from sequencer.simulation.runtime.network import SimulatedNetwork
+from sequencer.simulation.runtime.follower_server import REQUEST_TYPES, SimulatedFollowerServer
+from sequencer.simulation.runtime.network import Route, SimulatedNetwork
+from sequencer.simulation.runtime.peers import PeerDirectory
 from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
 from sequencer.types.block import BlockHeader
@@ -33,10 +35,13 @@ from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
     LoadBlocks,
+    LoadEpochChanges,
     LoadSnapshot,
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistEpoch,
+    PersistEpochChange,
     PersistVote,
     PublishExecutorVotes,
     PublishItems,
@@ -47,6 +52,7 @@ from sequencer.types.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    UpdateMembership,
 )
 from sequencer.types.events import (
     BatchesLoaded,
@@ -66,7 +72,7 @@ from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Instant
+from sequencer.types.primitives import Instant, PublicKey
 from sequencer.types.recovery import VoteRecord
 
 SYNC_US = (300, 3 * MILLISECOND)
@@ -74,7 +80,7 @@ SYNC_US = (300, 3 * MILLISECOND)
 MAX_CHECK_US = 5 * MILLISECOND
 """The longest time that the simulated worker threads need to validate items."""
 
-_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock})
+_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistEpochChange, PersistEpoch})
 """The effects that need no further action after the sync."""
 _PERSIST = _RECORDS | {InstallSnapshot}
 
@@ -82,6 +88,7 @@ _PERSIST = _RECORDS | {InstallSnapshot}
 class Observer:
     """Hooks that a simulated node calls as it runs. Subclasses override the hooks that they need.
 
+    Peers are named by node number, except inside events and effects, which use ids.
     The `*_types` attributes restrict the corresponding hook to instances of the listed types.
     """
 
@@ -157,6 +164,8 @@ class Environment:
     """Wall clock at virtual time 0."""
     check_item: Callable[[bytes], CheckedItem]
     """The stateless checks of one item."""
+    owners: dict[PublicKey, int] = field(default_factory=dict)
+    """The node that holds each consensus key. By default, a validator's id is its node number."""
 
 
 @dataclass(eq=False, slots=True)
@@ -195,6 +204,7 @@ class SimulatedNode:
         self._scheduler = environment.scheduler
         self._rng = random.Random(f"{environment.seed}/node/{index}")
         self.config = config
+        self.directory = PeerDirectory(environment.owners, config.genesis.committee.size)
         self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
         self._incarnation = 0
         self._waiting: list[Effect] = []
@@ -214,6 +224,8 @@ class SimulatedNode:
             CheckItems: self._on_check_items,
             LoadBlocks: self._on_load_blocks,
             LoadBatches: self._on_load_batches,
+            LoadEpochChanges: self._on_load_epoch_changes,
+            UpdateMembership: self._on_update_membership,
             LoadSnapshot: self._on_load_snapshot,
             LoadSnapshotChunk: self._on_load_snapshot_chunk,
             PublishItems: self._on_publish_items,
@@ -244,6 +256,7 @@ class SimulatedNode:
         self._arm_timer()
 
     def _start_replica(self, replica: Replica) -> tuple[Effect, ...]:
+        self.directory.update(replica.membership)
         self._environment.observer.on_started(self)
         return replica.start(self.clock.read())
 
@@ -297,21 +310,24 @@ class SimulatedNode:
     # Events
 
     def on_connected(self, peer: int) -> None:
-        if peer < self._environment.network.validators:
-            self.handle(PeerConnected(peer))
+        if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
+            self.handle(PeerConnected(peer_id))
 
     def on_disconnected(self, peer: int) -> None:
-        if peer < self._environment.network.validators:
-            self.handle(PeerDisconnected(peer))
+        if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
+            self.handle(PeerDisconnected(peer_id))
 
     def on_message(self, peer: int, message: PeerMessage) -> None:
+        self._receive(peer, self._environment.network.get_link(self.index, peer).route, message)
+
+    def _receive(self, peer: int, route: Route, message: PeerMessage) -> None:
         if self.is_paused:
-            self._defer(self.on_message, peer, message)
-        elif peer >= self._environment.network.validators:
+            self._defer(self._receive, peer, route, message)
+        elif not route.is_mesh and type(message) in REQUEST_TYPES:
             self._followers.receive(peer, message)
-        else:
+        elif route.peer is not None:
             self._environment.observer.on_received(self, peer, message)
-            self.handle(MessageReceived(peer, message))
+            self.handle(MessageReceived(route.peer, message))
 
     def submit(self, request: int, items: tuple[bytes, ...]) -> None:
         """Submit a client's items. They are lost if the node is down."""
@@ -384,12 +400,17 @@ class SimulatedNode:
             self._actions[type(effect)](effect)
 
     def _start_sync(self) -> None:
-        """Write all waiting records and start one sync for them (G5, D1)."""
+        """Write the waiting records up to the next barrier and start one sync for them (G5, D1, E5)."""
+        barrier = next((at for at, effect in enumerate(self._waiting) if type(effect) is PersistEpoch), None)
+        covered = len(self._waiting) if barrier is None else barrier or 1
+        writes = [effect for effect in self._waiting[:covered] if type(effect) in _PERSIST]
+        crash = self.scheduled_crash
+        if crash is not None and crash.trigger is not None and any(map(crash.trigger, writes)):
+            crash.trigger = None
         if self._maybe_crash(CrashPoint.WRITING):
             return
-        for effect in self._waiting:
-            if type(effect) in _PERSIST:
-                self._write(effect)
+        for effect in writes:
+            self._write(effect)
         if self.on_disk_full is not None:
             self.on_disk_full()
             return
@@ -404,7 +425,7 @@ class SimulatedNode:
             self._scheduler.call_after(
                 self._rng.randint(0, duration_us - 1), self._crash_during_sync, self._incarnation
             )
-        self._scheduler.call_after(duration_us, self._on_synced, self._incarnation, len(self._waiting))
+        self._scheduler.call_after(duration_us, self._on_synced, self._incarnation, covered)
 
     def _crash_during_sync(self, incarnation: int) -> None:
         if incarnation == self._incarnation:
@@ -413,7 +434,7 @@ class SimulatedNode:
     def _maybe_crash(self, point: CrashPoint) -> bool:
         """Trigger the scheduled crash if it is due at this point, and return whether the node crashed."""
         crash = self.scheduled_crash
-        if crash is None or crash.point is not point:
+        if crash is None or crash.point is not point or crash.trigger is not None:
             return False
         if crash.skip:
             crash.skip -= 1
@@ -429,6 +450,10 @@ class SimulatedNode:
             self.store.append(effect.batch)
         elif isinstance(effect, PersistBlock):
             self.store.append(effect.block)
+        elif isinstance(effect, PersistEpochChange):
+            self.store.append(effect.change)
+        elif isinstance(effect, PersistEpoch):
+            self.store.append(effect)
         elif isinstance(effect, InstallSnapshot):
             self.store.append(effect.manifest.chain.certificate)
             self.store.append(SimulatedSnapshot(effect.manifest.header, effect.snapshot, effect.manifest.commitment))
@@ -457,15 +482,23 @@ class SimulatedNode:
     # Effects
 
     def _on_send(self, effect: Send) -> None:
-        self._environment.observer.on_sent(self, effect.peer, effect.message)
-        self._environment.network.send(self.index, effect.peer, effect.message)
+        peer, network = self.directory.get_node(effect.peer), self._environment.network
+        self._environment.observer.on_sent(self, peer, effect.message)
+        route = network.get_link(self.index, peer).route
+        if route.peer == effect.peer and (route.is_mesh or type(effect.message) in REQUEST_TYPES):
+            network.send(self.index, peer, effect.message)
+
+    def _on_update_membership(self, effect: UpdateMembership) -> None:
+        self.directory.update(effect.membership)
+        self._environment.network.update_routes(self.index)
 
     def _on_broadcast(self, effect: Broadcast) -> None:
         self._environment.observer.on_sent(self, None, effect.message)
         crash = self.scheduled_crash
-        if crash is not None and crash.point is CrashPoint.SENDING and not crash.skip:
+        if crash is not None and crash.point is CrashPoint.SENDING and not crash.skip and crash.trigger is None:
             for peer in crash.recipients:
-                self._environment.network.send(self.index, peer, effect.message)
+                if self._environment.network.get_link(self.index, peer).route.is_mesh:
+                    self._environment.network.send(self.index, peer, effect.message)
         if not self._maybe_crash(CrashPoint.SENDING):
             self._environment.network.broadcast(self.index, effect.message)
 
@@ -505,6 +538,10 @@ class SimulatedNode:
         event = BatchesLoaded(effect.request, self.store.load_batches(effect))
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
+    def _on_load_epoch_changes(self, effect: LoadEpochChanges) -> None:
+        event = self.store.load_epoch_changes(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
     def _on_load_snapshot(self, effect: LoadSnapshot) -> None:
         event = self.store.load_snapshot(effect)
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
@@ -526,7 +563,7 @@ class SimulatedNode:
         self._scheduler.call_after(1, self._handle_if_current, self._incarnation, Continued())
 
     def _on_ban_peer(self, effect: BanPeer) -> None:
-        self._environment.observer.on_banned(self, effect.peer, effect.reason)
+        self._environment.observer.on_banned(self, self.directory.get_node(effect.peer), effect.reason)
 
     def _on_raise_alarm(self, effect: RaiseAlarm) -> None:
         self._environment.observer.on_alarm(self, effect.reason)

@@ -1,7 +1,7 @@
 """An in-memory model of a node's disk, with injectable crashes and corruption.
 
 Like a real node, it has a block store and a vote log. A sync makes batches durable first, then votes, and then blocks,
-certificates and snapshots. A crash preserves a prefix of the unsynced records in that order. For torn writes and
+certificates, snapshots and the start of a new vote log. A crash preserves a prefix of the unsynced records in that order. For torn writes and
 flipped bits, the records are encoded and the real store's parser decides which of them survive.
 """
 
@@ -27,10 +27,20 @@ from sequencer.store.vote_log import UnusableVoteLogError, parse_segment
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
-from sequencer.types.effects import LoadBatches, LoadBlocks, LoadSnapshot, LoadSnapshotChunk, PersistVote
-from sequencer.types.events import BlocksLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.effects import (
+    LoadBatches,
+    LoadBlocks,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    PersistEpoch,
+    PersistVote,
+)
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.events import BlocksLoaded, EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.evidence import Equivocation, Evidence, InvalidBatch, InvalidProposal
-from sequencer.types.primitives import Digest, Height, View
+from sequencer.types.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
+from sequencer.types.primitives import Digest, Epoch, Height, View
 from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState, VoteRecord
 from sequencer.types.snapshot import SnapshotManifest, compute_chunk_digests, split_snapshot
 from sequencer.types.vote import Certificate, VoteKind
@@ -57,6 +67,12 @@ class DurableIndex:
     snapshots: dict[Height, SimulatedSnapshot] = field(default_factory=dict)
     """The two newest snapshots and the newest certified one, in ascending order."""
     evidence: list[Evidence] = field(default_factory=list)
+    epoch_changes: list[EpochChange] = field(default_factory=list)
+    """The proof of each epoch's end, indexed by epoch."""
+    epoch: Epoch = 0
+    """The epoch of the vote log."""
+    unordered: dict[Digest, Batch] = field(default_factory=dict)
+    """The batches that no stored block includes."""
 
     @property
     def snapshot(self) -> SimulatedSnapshot | None:
@@ -218,6 +234,8 @@ class SimulatedStore:
         }
         for digest in self._corrupted:
             self.durable.batches.pop(digest, None)
+        ordered = {batch.digest for block in self.durable.blocks.values() for batch in block.batches}
+        self.durable.unordered = {key: batch for key, batch in self.durable.batches.items() if key not in ordered}
         self._corrupted.clear()
 
     def _is_readable(self, block: FinalizedBlock) -> bool:
@@ -253,16 +271,28 @@ class SimulatedStore:
         durable = self.durable
         match record:
             case Batch():
-                durable.batches[record.digest] = record
+                durable.batches[record.digest] = durable.unordered[record.digest] = record
             case FinalizedBlock():
                 durable.blocks[record.header.height] = record
                 durable.batches.update((batch.digest, batch) for batch in record.batches)
+                for batch in record.batches:
+                    durable.unordered.pop(batch.digest, None)
+            case EpochChange() if record.epoch == len(durable.epoch_changes):
+                durable.epoch_changes.append(record)
+            case PersistEpoch(epoch) if epoch > durable.epoch:
+                self._start_vote_log(epoch)
             case CommitmentCertificate():
                 durable.certificate = record
             case SimulatedSnapshot():
                 self._store_snapshot(record)
             case Equivocation() | InvalidProposal() | InvalidBatch():
                 durable.evidence.append(record)
+
+    def _start_vote_log(self, epoch: Epoch) -> None:
+        self.vote_log = [record for record in self.vote_log if record.kind is RecordKind.ROLLBACK]
+        self._last_synced, self._log_floor = [], 0
+        self.durable.epoch, self.durable.votes = epoch, set(self.vote_log)
+        self.durable.headers, self.durable.certificates = {}, {}
 
     def get_newest_header(self) -> BlockHeader | None:
         """Return the header of the newest durable block or snapshot."""
@@ -296,6 +326,10 @@ class SimulatedStore:
         for height in pruned:
             for batch in durable.blocks.pop(height).batches:
                 durable.batches.pop(batch.digest, None)
+        ended = sum(change.commitment.height < floor for change in durable.epoch_changes) if pruned else 0
+        for digest in [digest for digest, batch in durable.unordered.items() if batch.header.epoch < ended]:
+            del durable.unordered[digest]
+            durable.batches.pop(digest, None)
         for height in [height for height in durable.commitments if height < floor]:
             del durable.commitments[height]
         return len(pruned)
@@ -312,6 +346,8 @@ class SimulatedStore:
 
     def _make_manifest(self, snapshot: SimulatedSnapshot) -> SnapshotManifest | None:
         certificate, height = self.durable.certificate, snapshot.header.height
+        if (change := self._get_change(snapshot.header.epoch)) is not None:
+            certificate = change.certificate  # Only the snapshot's own committee can certify it.
         if certificate is None or certificate.height < height:
             return None
         above = [self.durable.commitments.get(number) for number in range(height + 1, certificate.height + 1)]
@@ -342,11 +378,26 @@ class SimulatedStore:
         """Return the requested blocks with the latest certificate and the range of stored heights."""
         blocks, durable = self.load_provable(effect.from_height, effect.count), self.durable
         oldest, newest = min(durable.blocks, default=0), max(durable.blocks, default=0)
-        return BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest)
+        change = self._get_change(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
+        return BlocksLoaded(effect.request, blocks, durable.certificate, oldest, newest, change)
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        """Return the stored proofs from the requested epoch on (E6)."""
+        changes = self.durable.epoch_changes[effect.first : effect.first + MAX_EPOCH_CHANGES_PER_RESPONSE]
+        return EpochChangesLoaded(effect.request, tuple(changes))
+
+    def _get_change(self, epoch: Epoch) -> EpochChange | None:
+        return self.durable.epoch_changes[epoch] if epoch < len(self.durable.epoch_changes) else None
 
     def load_provable(self, from_height: Height, count: int) -> tuple[FinalizedBlock, ...]:
-        """Return `count` blocks. If none has a finalization, append the descendants that lead to one (R2)."""
+        """Return `count` blocks. If none has a finalization, append the descendants that lead to one (R2).
+
+        The result never continues past a closing block.
+        """
         blocks = self.load_blocks(from_height, count)
+        for number, block in enumerate(blocks, 1):
+            if block.header.is_closing:
+                return blocks[:number]
         if len(blocks) < count or any(block.finalization is not None for block in blocks):
             return blocks
         above = range(from_height + count, max(self.durable.blocks) + 1)
@@ -358,7 +409,7 @@ class SimulatedStore:
 
     def _is_proven(self, height: Height) -> bool:
         block = self.durable.blocks.get(height)
-        return block is not None and block.finalization is not None
+        return block is not None and (block.finalization is not None or block.header.is_closing)
 
     def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
         """Return the requested batches from the tip downwards, stopping at the first missing one."""
@@ -375,12 +426,12 @@ class SimulatedStore:
     def load(self) -> RecoveredState:
         """Return the state from which a replica recovers (R1)."""
         durable = self.durable
-        if not (self.vote_log or durable.blocks or durable.batches or durable.snapshots):
+        if not (self.vote_log or durable.blocks or durable.batches or durable.snapshots or durable.epoch_changes):
             return replace(EMPTY_RECOVERY, observer_reason=self._observer_reason)
         base = 0 if durable.snapshot is None else durable.snapshot.header.height
         self._drop_blocks_below(base)
         finalized = self._get_newest_finalization()
-        finalized_view = 0 if finalized is None else finalized[1].view
+        finalized_view = 0 if finalized is None or finalized[1].epoch != durable.epoch else finalized[1].view
         return RecoveredState(
             snapshot=None if durable.snapshot is None else durable.snapshot.state,
             snapshot_header=None if durable.snapshot is None else durable.snapshot.header,
@@ -394,6 +445,8 @@ class SimulatedStore:
             headers=tuple(header for header in durable.headers.values() if header.view > finalized_view),
             certificates=tuple(c for c in durable.certificates.values() if c.view > finalized_view),
             evidence=tuple(durable.evidence),
+            epoch_changes=tuple(durable.epoch_changes),
+            vote_log_epoch=durable.epoch,
         )
 
     def _get_votes(self, finalized_view: View) -> tuple[VoteRecord, ...]:
@@ -419,11 +472,16 @@ class SimulatedStore:
 
     def _get_undelivered_batches(self) -> tuple[Batch, ...]:
         newest = self.get_newest_header()
-        cut = None if newest is None else newest.cut
+        if newest is None:
+            return tuple(self.durable.batches.values())
         return tuple(
             batch
             for batch in self.durable.batches.values()
-            if cut is None or batch.header.position > cut[batch.header.lane].position
+            if (
+                batch.header.position > newest.cut[batch.header.lane].position
+                if batch.header.epoch == newest.epoch
+                else batch.digest in self.durable.unordered
+            )
         )
 
 
