@@ -68,7 +68,7 @@ def send_evidence(harness: FloodHarness) -> None:
 
 def _sign_random_digest(harness: FloodHarness, kind: SignatureKind, number: int) -> SignedDigest:
     digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else harness.attacker.draw_digest()
-    index, epoch = harness.attacker.node.index, harness.attacker.committee.epoch
+    index, epoch = harness.attacker.index, harness.attacker.committee.epoch
     return SignedDigest(kind, epoch, index, number, digest, harness.attacker.sign(kind, number, digest))
 
 

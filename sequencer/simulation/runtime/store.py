@@ -1,8 +1,8 @@
 """An in-memory model of a node's disk, with injectable crashes and corruption.
 
 Like a real node, it has a block store and a vote log. A sync makes batches durable first, then votes, and then blocks,
-certificates, snapshots and the start of a new vote log. A crash preserves a prefix of the unsynced records in that order. For torn writes and
-flipped bits, the records are encoded and the real store's parser decides which of them survive.
+certificates, snapshots and the start of a new vote log. A crash preserves a prefix of the unsynced records in that
+order. For torn writes and flipped bits, the records are encoded and the real store's parser decides which survive.
 """
 
 from __future__ import annotations
