@@ -41,7 +41,7 @@ class SignedDigest:
         require(self.kind != SignatureKind.NULLIFY or self.digest == ZERO_DIGEST, "a nullify vote has the zero digest")
 
     def verify(self, genesis: Genesis) -> None:
-        require(self.epoch == 0, "the epoch must be that of the genesis committee")
+        require(self.epoch <= 1, "the genesis must define the epoch's committee")
         require(self.signer < len(genesis.validators), "the signer must be in the committee")
         message = compute_signing_bytes(genesis.chain_id, self.epoch, self.kind, self.number, self.digest)
         require(verify(genesis.validators[self.signer].public_key, message, self.signature), "invalid signature")

@@ -163,6 +163,7 @@ _SUBJECTS = (
     "certificates",
     "conditions",
     "embedded",
+    "epochs",
     "executor",
     "external",
     "failure_order",

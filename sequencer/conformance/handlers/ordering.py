@@ -67,8 +67,9 @@ def _run_checkpoint(given: Json) -> Json:
 
 
 def _run_throttling(given: Json) -> Json:
-    window = SpamWindow(0, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"])
-    for height in range(1, given["parent_height"] + 1):
+    start = given.get("epoch_start", 0)
+    window = SpamWindow(start, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"], start)
+    for height in range(start + 1, given["parent_height"] + 1):
         items = [each for each in given["items"] if each["height"] == height for _ in range(each["count"])]
         window.on_executed(classify_items([(each["lane"], 1) for each in items], _make_executed(height, items)))
     limits = window.get_limits(given["parent_height"]).proposing

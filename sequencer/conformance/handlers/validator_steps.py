@@ -304,4 +304,4 @@ def run_steps(given: Json) -> Json:
     return {"start": driver.step({"restart": True}), "steps": [driver.step(step) for step in given["steps"]]}
 
 
-HANDLERS = {f"{area}_steps": run_steps for area in ("certificate", "lane", "proposal", "timer", "vote")}
+HANDLERS = {f"{area}_steps": run_steps for area in ("certificate", "epoch", "lane", "proposal", "timer", "vote")}

@@ -6,9 +6,9 @@ from sequencer_spec.consensus.headers import Header, list_advances
 
 
 def is_checkpoint(header: Header, parent: Header, has_outcomes: bool, commitment_interval_ms: int) -> bool:
-    """Return whether the block orders a batch, decides an outcome or starts an interval of block time."""
+    """Return whether the block orders a batch, decides an outcome, closes its epoch or starts a time interval."""
     starts_interval = header.time_ms // commitment_interval_ms > parent.time_ms // commitment_interval_ms
-    return any(list_advances(header, parent)) or has_outcomes or starts_interval
+    return any(list_advances(header, parent)) or has_outcomes or header.is_closing or starts_interval
 
 
 def is_catching_up(height: int, certified_height: int, max_delivery_lag: int) -> bool:

@@ -34,6 +34,10 @@ class Header(Protocol):
         """The timestamp in Unix milliseconds."""
 
     @property
+    def is_closing(self) -> bool:
+        """Whether the block closes its epoch."""
+
+    @property
     def cut(self) -> Sequence[LaneTip]:
         """The tip of each lane, by validator index."""
 

@@ -21,10 +21,10 @@ class ExecutedItem(NamedTuple):
     """The reason why the item was inadmissible, if it was."""
 
 
-def get_spam_window(parent_height: int, max_delivery_lag: int) -> range:
+def get_spam_window(parent_height: int, max_delivery_lag: int, epoch_start: int = 0) -> range:
     """Return the heights whose items decide how far a block on that parent may advance each lane."""
     last = parent_height - max_delivery_lag
-    return range(max(1, last - WINDOW_HEIGHTS + 1), last + 1)
+    return range(max(epoch_start + 1, last - WINDOW_HEIGHTS + 1), last + 1)
 
 
 def is_throttled(lane: int, window: Sequence[ExecutedItem]) -> bool:

@@ -1,7 +1,7 @@
-"""A deterministic model of one validator (P1-P6, V1-V12, C1-C4, F1-F6, T1-T6, O1, D3, R1).
+"""A deterministic model of one validator (P1-P6, V1-V12, C1-C4, F1-F6, T1-T6, O1, D3, R1, E3, E4).
 
 Every input updates what the validator knows. `Validator.act` then does whatever the rules require, as it also does when
-a deadline passes. The model omits evidence, pruning, and block and state sync.
+a deadline passes. The model omits evidence, pruning, and block and state sync, and it stays in epoch 0.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.batch import Batch
-from sequencer_spec.types.block import BlockHeader, Cut, FinalizedBlock, Proposal
+from sequencer_spec.types.block import FLAG_RESERVED, BlockHeader, Cut, FinalizedBlock, Proposal, compute_flags
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
@@ -88,6 +88,9 @@ class Validator:
         self.block_seen_ms: dict[int, int] = {}
         self.peer_views: dict[int, int] = {}
         self.last_sent_ms: dict[tuple[object, ...], int] = {}
+        self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
+        self.has_stopped = False
+        """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
         self.views_entered = 0
         self.last_active = dict.fromkeys(range(self.committee.size), 0)
         self.supported_at_entry: dict[int, dict[int, tuple[int, set[int]]]] = {}
@@ -126,6 +129,11 @@ class Validator:
         return self.certificates.get((FINALIZE, self.finalized_view))
 
     @property
+    def is_voting(self) -> bool:
+        """Whether the validator still proposes and votes (C2, D3, E4)."""
+        return self.host.can_sign and not self.has_stopped
+
+    @property
     def is_cut_frozen(self) -> bool:
         """Whether leaders must propose the parent's cut, because delivery or certification lags (O1, E2)."""
         undelivered = self.chain[-1].height - len(self.host.disk.blocks)
@@ -148,13 +156,13 @@ class Validator:
         return [
             Vote(VoteKind(kind), EPOCH, view, digest, self.host.sign(kind, view, digest))
             for (kind, view), digest in self.signed.items()
-            if kind != PROPOSAL and view > self.finalized_view and self.host.can_sign
+            if kind != PROPOSAL and view > self.finalized_view and self.is_voting
         ]
 
     def may_sign(self, kind: int, view: int) -> bool:
         """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4). Restarts never lower the view (R1)."""
         is_open = self.finalized_view < view and self.view.number <= view
-        return self.host.can_sign and is_open and voting.find_conflict(kind, view, self.signed) is None
+        return self.is_voting and is_open and voting.find_conflict(kind, view, self.signed) is None
 
     def get_lane_limits(self, parent: BlockHeader) -> list[int] | None:
         """Return how far a block may advance each lane, or None if the spam window is not executed yet (L9)."""
@@ -228,6 +236,8 @@ class Validator:
         """Process each part as if it had arrived separately (F5)."""
         require(hello.version == PROTOCOL_VERSION, "a peer speaks this protocol version")
         require(hello.chain_id == self.host.genesis.chain_id, "a peer belongs to this network")
+        if hello.epoch != EPOCH:  # E6
+            return
         for certificate in hello.certificates:
             self.on_certificate(certificate)
         for vote in hello.votes:
@@ -393,6 +403,7 @@ class Validator:
         before = None
         while before != (before := (self.view.number, len(self.certificates), len(self.host.disk.log))):
             self.extend_chain()
+            self.stop_if_closed()
             self.deliver()
             self.lanes.act()
             self.propose()
@@ -409,6 +420,8 @@ class Validator:
             new.append(self.headers[digest])
             digest = self.headers[digest].parent_digest
         for header in reversed(new if digest == self.chain[-1].digest else []):
+            if header.is_suffix:  # E4
+                break
             is_leader = self.committee.get_leader(header.view) == self.host.index
             has_proposed = any(
                 view <= header.view and self.committee.get_leader(view) == self.host.index for view in self.proposals
@@ -417,6 +430,12 @@ class Validator:
             self.host.disk.is_observer |= header.cut[self.host.index].position > self.lanes.own.top.position
             self.chain.append(header)
             self.lanes.on_finalized(header.cut)
+
+    def stop_if_closed(self) -> None:
+        """Stop voting once the closing block is provably final, and broadcast the proof (E4)."""
+        if self.is_voting and self.chain[-1].is_closing and self.finalized_view >= self.chain[-1].view:
+            self.has_stopped = True
+            self.host.send(None, self.finalization)
 
     def deliver(self) -> None:
         """Store and execute the finalized blocks in order, as far as their batches are held (O1, O2, O3)."""
@@ -465,11 +484,13 @@ class Validator:
             if self.host.has_passed(self.view.entered_ms + self.view.timeout_ms):
                 self.abandon_view()
             return
-        cut = self.choose_cut(parent)
-        if not self.host.has_passed(self.compute_proposal_time(parent, cut)):
+        is_suffix = parent.is_closing or parent.is_suffix
+        cut = parent.cut if is_suffix else self.choose_cut(parent)
+        if not is_suffix and not self.host.has_passed(self.compute_proposal_time(parent, cut)):
             return
         time_ms = voting.compute_block_time(parent, self.host.wall_ms)
-        header = BlockHeader(EPOCH, view, parent.height + 1, parent.view, parent.digest, time_ms, 0, cut)
+        flags = compute_flags(parent, time_ms, self.closing_time_ms)
+        header = BlockHeader(EPOCH, view, parent.height + 1, parent.view, parent.digest, time_ms, flags, cut)
         anchor = self.finalization if parent.view == self.finalized_view else self.certificates[NOTARIZE, parent.view]
         skipped = [self.certificates[NULLIFY, each] for each in voting.list_skipped_views(view, parent.view)]
         justification = ([anchor, *skipped] if anchor else skipped)[: self.parameters.max_justification_certificates]
@@ -527,13 +548,17 @@ class Validator:
 
     def evaluate(self, header: BlockHeader) -> Validity:
         """Apply the rules in the order of V10. The first one that does not hold decides."""
-        if header.flags or not self.finalized_view <= header.parent_view < header.view:  # V9, V3
+        if header.flags & FLAG_RESERVED or not self.finalized_view <= header.parent_view < header.view:  # V9, V3
             return Validity.INVALID
         if header.parent_view == self.finalized_view and header.parent_digest != self.get_digest(self.finalized_view):
             return Validity.INVALID
         parent = self.headers.get(header.parent_digest)
         if not self.is_justified(header) or parent is None:  # V3, V4
             return Validity.PENDING
+        if header.flags != compute_flags(parent, header.time_ms, self.closing_time_ms):  # E3, E4
+            return Validity.INVALID
+        if header.is_suffix and header.cut != parent.cut:  # E4
+            return Validity.INVALID
         if not voting.is_height_valid(header, parent):
             return Validity.INVALID
         if voting.list_invalid_lanes(header, parent, self.parameters.max_lane_advance):
@@ -574,6 +599,7 @@ class Validator:
             or self.parameters.inclusion_views == 0
             or not voting.is_stable(header.view, self.finalized_view)
             or self.is_cut_frozen
+            or header.is_suffix
             or self.view.leader == self.host.index
             or header.view < self.inclusion_suspended_until
         ):
@@ -601,7 +627,7 @@ class Validator:
             else:
                 del votes[view.leader]
                 self.host.ban(view.leader)
-        if self.host.can_sign and self.host.has_passed(deadline_ms if view.resend_ms is None else view.resend_ms):
+        if self.is_voting and self.host.has_passed(deadline_ms if view.resend_ms is None else view.resend_ms):
             self.abandon_view()
 
     def abandon_view(self) -> None:

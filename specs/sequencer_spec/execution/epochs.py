@@ -20,7 +20,7 @@ class EpochStart(NamedTuple):
 
 
 class Epochs:
-    """The previous, the current and the next epoch."""
+    """The committees and starts of the epochs around the current one."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -51,4 +51,4 @@ class Epochs:
         self.starts[self.current] = start
         self.committees[self.current + 1] = make_committee(self._genesis.chain_id, self.current + 1, elected)
         self.starts.pop(self.current - 2, None)
-        self.committees.pop(self.current - 2, None)
+        self.committees.pop(self.current - 3, None)

@@ -75,7 +75,7 @@ def _list_cases() -> list[Case]:
         ("A file with a trailing byte", "1", encode(double) + b"\0"),
         ("A file of kind 8", "1", replace(double, rule=8)),
         ("An invalid object of signature kind 2", "1", _propose(backwards, kind=2)),
-        ("An equivocation in epoch 1", "2", _equivocate(1, epoch=1)),
+        ("An equivocation in epoch 2", "2", _equivocate(1, epoch=2)),
         ("An equivocation by a non-member", "3", _equivocate(1, signer=4)),
         ("An equivocation that blames another validator", "4", replace(double, signer=0)),
         ("A pair of votes by two validators", "4", replace(double, second=_equivocate(1, signer=0).second)),

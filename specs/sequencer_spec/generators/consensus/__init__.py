@@ -1,11 +1,21 @@
 """The vectors of ordering.md."""
 
 from sequencer_spec.generators.case import Handler
-from sequencer_spec.generators.consensus import certificates, commitments, functions, lanes, proposals, timers, votes
+from sequencer_spec.generators.consensus import (
+    certificates,
+    commitments,
+    epochs,
+    functions,
+    lanes,
+    proposals,
+    timers,
+    votes,
+)
 from sequencer_spec.generators.consensus.steps import DESCRIPTION, run_steps
 
 HANDLERS = [
     Handler("certificate_steps", DESCRIPTION, run_steps, certificates.list_cases),
+    Handler("epoch_steps", DESCRIPTION, run_steps, epochs.list_cases),
     Handler("lane_steps", DESCRIPTION, run_steps, lanes.list_cases),
     Handler("proposal_steps", DESCRIPTION, run_steps, proposals.list_cases),
     Handler("timer_steps", DESCRIPTION, run_steps, timers.list_cases),

@@ -48,7 +48,7 @@ def _add_assembly(suite: Suite) -> None:
     s.vote([s.a, s.b], FINALIZE, block := s.block(1))
     s.vote([s.c], FINALIZE, block, signature=s.sign(s.c, NOTARIZE, 1, block.digest)).expect(banned=[s.c], view=1)
 
-    s = suite.negative("A vote of another epoch is ignored", "C1")
+    s = suite.negative("A vote of another epoch is ignored", "E6.1")
     s.vote(s.others, NULLIFY, 1, epoch=1).expect(view=1)
 
     s = suite.case("Votes 16 views ahead are counted", "C1 C3.1")
@@ -86,7 +86,7 @@ def _add_received(suite: Suite) -> None:
     ]
     s.receive(s.a, replace(valid, signatures=tuple(shifted))).expect(banned=[s.a], view=1)
 
-    s = suite.negative("A certificate of another epoch is ignored", "C2.2 I7.1")
+    s = suite.negative("A certificate of another epoch is ignored", "E6.1 I7.1")
     s.receive(s.a, s.certificate(NULLIFY, 1, epoch=1)).expect(view=1)
 
     s = suite.negative("A certificate that is already held is not verified", "C2")

@@ -113,7 +113,7 @@ def _list_checkpoints() -> Iterator[Case]:
 
 
 def _run_throttling(given: Json) -> Json:
-    heights = spam.get_spam_window(given["parent_height"], given["max_delivery_lag"])
+    heights = spam.get_spam_window(given["parent_height"], given["max_delivery_lag"], given.get("epoch_start", 0))
     window = [
         spam.ExecutedItem(each["lane"], each["kind"] in spam.RELAYED_KINDS, each["rejection"])
         for each in given["items"]
@@ -143,6 +143,9 @@ def _list_throttling() -> Iterator[Case]:
     ):
         given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "items": listed}
         yield Case(name, "L9.1", given, "does not" not in name)
+    for name, height in (("Spam in the previous epoch does not throttle", 50), ("Spam in this epoch throttles", 51)):
+        given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "epoch_start": 50}
+        yield Case(f"{name} a lane", "L9.1", given | {"items": [items(1, "EXPIRED", height=height)]}, height == 51)
 
 
 HANDLERS = [
@@ -150,7 +153,8 @@ HANDLERS = [
         "lane_throttling",
         """Return {throttled}, the lanes among `lanes` that a child of `parent_height` may advance by just
         one batch (L9). `items` lists all ordered items, as `count` items of one `height`, `lane` and item
-        `kind`. `rejection` is the reason why they were inadmissible, or null.""",
+        `kind`. `rejection` is the reason why they were inadmissible, or null. `epoch_start` is the height of the
+        epoch's base header, and 0 if it is omitted.""",
         _run_throttling,
         _list_throttling,
     ),

@@ -35,7 +35,7 @@ def _add_first_votes(suite: Suite) -> None:
     s = suite.negative("A proposal for the finalized view gets no vote", "V1.2 C4.2")
     s.certify(FINALIZE, block := s.block(1)).propose(block).expect()
 
-    s = suite.negative("A proposal of another epoch is ignored", "V1.1")
+    s = suite.negative("A proposal of another epoch is ignored", "V1.1 E6.1")
     s.propose(s.block(1, epoch=1)).expect()
 
     s = suite.negative("A second proposal in a view gets no vote", "V1.3 V2.4 X1.1")
@@ -54,7 +54,7 @@ def _add_first_votes(suite: Suite) -> None:
     s = suite.negative("A cut with too few tips bans the leader", "V2.3")
     s.propose(s.block(1, cut=s.root.cut[:3])).expect(banned=[s.a])
 
-    s = suite.negative("A block with a flag is nullified", "V9.1 V10.3 V11.1 V11.2")
+    s = suite.negative("A block with the reserved flag is nullified", "V9.1 V10.3 V11.1 V11.2")
     s.propose(s.block(1, flags=1)).expect("nullify")
 
 

@@ -1,7 +1,16 @@
 """Vectors for atomicity.md. Each case executes a list of blocks on a small genesis."""
 
 from sequencer_spec.generators.case import Handler
-from sequencer_spec.generators.execution import accounting, admission, executors, genesis, operations, outcomes, waiting
+from sequencer_spec.generators.execution import (
+    accounting,
+    admission,
+    epochs,
+    executors,
+    genesis,
+    operations,
+    outcomes,
+    waiting,
+)
 from sequencer_spec.generators.execution.run import DESCRIPTION, EXECUTOR_DESCRIPTION, run_blocks, run_genesis
 
 _FORMAT = "All handlers execution_* except execution_genesis compute the same function." + DESCRIPTION
@@ -9,7 +18,7 @@ _GENESIS = """
     The state at height 0. Input: `genesis` is an encoded genesis.
     Output: `valid` says whether a node may start from it. If so, `system` is the system state, with amounts as decimal
     strings. `roots` has the `state_root`, `receipt_root` and `outbox_root` of each namespace under the exec root, by
-    name. `commitment` has the four roots and the `digest` of the commitment of height 0.
+    name. `commitment` has the five roots, `next_validators_hash` and the `digest` of the commitment of height 0.
     """
 
 HANDLERS = [
@@ -27,6 +36,7 @@ HANDLERS = [
         ("blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
         ("fees", "Fees, state growth and system items.", accounting.FEES),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
+        ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     )
 ] + [
     Handler(

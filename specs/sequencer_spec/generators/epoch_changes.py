@@ -1,0 +1,202 @@
+"""Vectors for the verification of epoch changes and for the base header of an epoch (E5)."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from eth_keys.constants import SECPK1_N
+
+from sequencer_spec.encoding import decode
+from sequencer_spec.ethereum import get_address
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, get_key, get_seed, to_wire
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
+from sequencer_spec.types.block import FLAG_CLOSING, BlockHeader, Tip, make_base_header
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
+from sequencer_spec.types.committee import Committee, Validator, make_committee
+from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.l1 import BridgeState, L1Config, compute_l1_checkpoint_digest, sign_l1_digest
+
+BRIDGE = BridgeState(fill(0xE1), 5_000, 3, fill(0xE2))
+L1 = L1Config(31_337, b"\xcc" * 20)
+
+
+def _get_l1_key(name: str) -> bytes:
+    return get_seed(f"l1-{name}")
+
+
+def _make_validator(number: int, power: int = 1) -> Validator:
+    name = f"v{number}"
+    return Validator(name, get_key(name), power, number, fill(number), get_address(_get_l1_key(name)))
+
+
+class _Network:
+    """Three epochs, of which the last has other members, another order and unequal powers."""
+
+    def __init__(self, l1: L1Config | None) -> None:
+        validators = [
+            replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.GENESIS.validators
+        ]
+        self.genesis: Genesis = replace(
+            samples.GENESIS, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
+        )
+        first = self.genesis.committee.validators
+        later = (_make_validator(4, 3), _make_validator(5), first[2], _make_validator(6), _make_validator(7))
+        self.committees = [
+            make_committee(self.genesis.chain_id, epoch, each)
+            for epoch, each in enumerate((first, first, later, later))
+        ]
+
+    def end(
+        self, epoch: int = 0, signers: Sequence[int] = (0, 1, 3), keys: Committee | None = None, **changes: Any
+    ) -> EpochChange:
+        """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
+        committee, following, chain_id = self.committees[epoch], self.committees[epoch + 1], self.genesis.chain_id
+        fields = (chain_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
+        commitment = replace(Commitment(*fields, *map(fill, range(3, 7)), following.digest, fill(7)), **changes)
+        message = compute_signing_bytes(chain_id, epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
+        signatures = tuple(sign(get_seed((keys or committee).validators[each].name), message) for each in signers)
+        subject = (epoch, commitment.height, commitment.digest)
+        certificate = CommitmentCertificate(*subject, encode_signers(signers), signatures)
+        change = EpochChange(commitment, certificate, following.validators)
+        return change if self.genesis.l1 is None else self.sign_for_l1(change, signers)
+
+    def sign_for_l1(self, change: EpochChange, signers: Sequence[int] = (0, 1, 3), l1: L1Config = L1) -> EpochChange:
+        """Return the change with a new L1 certificate."""
+        digest = compute_l1_checkpoint_digest(l1, change.commitment, BRIDGE, change.next_validators)
+        validators = self.committees[change.commitment.epoch].validators
+        signatures = tuple(sign_l1_digest(_get_l1_key(validators[each].name), digest) for each in signers)
+        return replace(change, l1_certificate=L1Certificate(BRIDGE, encode_signers(signers), signatures))
+
+    def give(self, *changes: EpochChange) -> Json:
+        """Return the input of a case."""
+        return {"genesis": to_wire(self.genesis), "changes": [to_wire(change) for change in changes]}
+
+
+@samples.report_validity
+def _follow(given: Json) -> Json:
+    genesis = samples.read_genesis(given)
+    committee = genesis.committee
+    for change in given["changes"]:
+        committee = decode(from_hex(change), EpochChange).verify(genesis.chain_id, genesis.l1, committee)
+    return {"epoch": committee.epoch, "validators_hash": to_hex(committee.digest), "seed": to_hex(committee.seed)}
+
+
+def _list_changes() -> list[Case]:
+    n = _Network(None)
+    first, second = n.end(0), n.end(1)
+
+    def certificate(**changes: Any) -> Json:
+        return n.give(replace(first, certificate=replace(first.certificate, **changes)))
+
+    def validator(**changes: Any) -> Json:
+        changed = (replace(first.next_validators[0], **changes), *first.next_validators[1:])
+        return n.give(replace(first, next_validators=changed))
+
+    valid = [
+        ("An empty list of changes", "13", n.give()),
+        ("The end of the first epoch", "4 5 6 7 8 13", n.give(first)),
+        ("A change that a new committee signs by its own powers", "6 13", n.give(first, second, n.end(2, (0, 1, 2)))),
+    ]
+    invalid = [
+        ("A skipped epoch", "4", n.give(second)),
+        ("A repeated epoch", "4", n.give(first, first)),
+        ("A commitment of another network", "4", n.give(n.end(chain_id=fill(9)))),
+        ("A commitment with another validators hash", "4", n.give(n.end(validators_hash=n.committees[1].digest))),
+        ("A commitment that does not close its epoch", "5", n.give(n.end(claims_root=ZERO_DIGEST))),
+        ("A change with two of four signatures", "6", n.give(n.end(0, (0, 1)))),
+        ("A change with four of five signers but too little power", "6", n.give(first, second, n.end(2, (1, 2, 3, 4)))),
+        ("A change that the retired committee signs", "6", n.give(first, second, n.end(2, keys=n.committees[1]))),
+        ("A change that the next committee signs", "6", n.give(first, n.end(1, keys=n.committees[2]))),
+        (
+            "A certificate of another commitment",
+            "6",
+            n.give(replace(first, commitment=n.end(parent=fill(9)).commitment)),
+        ),
+        ("A certificate with another epoch", "6", certificate(epoch=1)),
+        ("A certificate with another height", "6", certificate(height=11)),
+        ("A next validator with another power", "7", validator(power=2)),
+        ("A next validator with another host", "7", validator(votes="12D3KooW")),
+        ("A next committee in another order", "7", n.give(replace(first, next_validators=first.next_validators[::-1]))),
+        ("A next validators hash for the wrong epoch", "7", n.give(n.end(next_validators_hash=n.committees[0].digest))),
+        ("An L1 certificate in a network without an L1", "8", n.give(n.sign_for_l1(first))),
+    ]
+    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+
+
+def _list_l1_changes() -> list[Case]:
+    n = _Network(L1)
+    first = n.end(0)
+    original = first.l1_certificate
+    assert original is not None
+    signature, *others = original.signatures
+    malleated = (
+        signature[:32] + (SECPK1_N - int.from_bytes(signature[32:64])).to_bytes(32) + bytes([55 - signature[64]])
+    )
+
+    def l1(**changes: Any) -> Json:
+        return n.give(replace(first, l1_certificate=replace(original, **changes)))
+
+    valid = [
+        ("A sequence of changes with L1 certificates", "8 9", n.give(first, n.end(1), n.end(2, (0, 2, 4)))),
+        ("An L1 certificate of another quorum than the commitment's", "9", n.give(n.sign_for_l1(first, (1, 2, 3)))),
+    ]
+    invalid = [
+        ("A change without its L1 certificate", "8", n.give(replace(first, l1_certificate=None))),
+        ("An L1 certificate with two of four signatures", "9", n.give(n.sign_for_l1(first, (0, 1)))),
+        ("An L1 certificate with fewer signatures than signers", "9", l1(signatures=original.signatures[:2])),
+        ("An L1 certificate with an unknown signer", "9", l1(signer_bitmap=encode_signers((0, 1, 4)))),
+        ("An L1 certificate with a repeated signature", "9", l1(signatures=(signature,) * 3)),
+        ("An L1 certificate with an inflated total", "9", l1(bridge=replace(BRIDGE, ether_total=5_001))),
+        ("An L1 certificate with another inbox count", "9", l1(bridge=replace(BRIDGE, inbox_count=2))),
+        ("An L1 certificate for another chain", "9", n.give(n.sign_for_l1(first, l1=replace(L1, chain_id=1)))),
+        (
+            "An L1 certificate for another contract",
+            "9",
+            n.give(n.sign_for_l1(first, l1=replace(L1, contract=bytes(20)))),
+        ),
+        ("An L1 signature with a high s", "9", l1(signatures=(malleated, *others))),
+        (
+            "An L1 signature with v below 27",
+            "9",
+            l1(signatures=(signature[:64] + bytes([signature[64] - 27]), *others)),
+        ),
+        ("An L1 signature with r and s of zero", "9", l1(signatures=(bytes(64) + b"\x1b", *others))),
+    ]
+    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+
+
+def _make_base(given: Json) -> Json:
+    base = make_base_header(decode(from_hex(given["closing"]), BlockHeader), given["lanes"])
+    return {"header": to_wire(base), "digest": to_hex(base.digest)}
+
+
+def _list_bases() -> list[Case]:
+    cut = tuple(Tip(position, fill(position)) for position in range(1, 5))
+    closing = to_wire(BlockHeader(2, 57, 140, 55, fill(0x11), 1_700_000_000_000, FLAG_CLOSING, cut))
+    return [
+        Case(f"A committee of {lanes} starts with as many empty lanes", "E5.12", {"closing": closing, "lanes": lanes})
+        for lanes in (1, 4, 5)
+    ]
+
+
+HANDLERS = [
+    Handler(
+        "epoch_change",
+        """Verify epoch changes in order, starting from the genesis committee (E5).
+        Input: {genesis, changes}, each encoded. Output: {valid: false} if any change is invalid, or else
+        {valid: true, epoch, validators_hash, seed} of the committee that follows the last one.""",
+        _follow,
+        lambda: samples.expand_rules("E5", [*_list_changes(), *_list_l1_changes()]),
+    ),
+    Handler(
+        "base_header",
+        """Return {header (encoded), digest} of the base header that follows the encoded BlockHeader `closing`, for a
+        committee with `lanes` validators (E5).""",
+        _make_base,
+        _list_bases,
+    ),
+]
