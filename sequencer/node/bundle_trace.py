@@ -19,8 +19,6 @@ from sequencer.replica.replica import Replica
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.store.block_reader import BlockReader, TransactionRow
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
-from sequencer.types.batch import decode_payload
-from sequencer.types.block import FinalizedBlock
 from sequencer.types.bundle import Bundle
 from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import Decision, ExecutedBlock
@@ -40,7 +38,7 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
     if row is None:
         return None
     bundle_id, block = row.result.item_id, reader.get_block(row.height)
-    item = None if block is None else _read_item(block, row.result.index, genesis)
+    item = None if block is None else _check_item(reader.list_items(block)[row.result.index], genesis)
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
@@ -116,8 +114,9 @@ def _read_certificates(
     block = reader.get_block(height) if indices else None
     if executed is None or block is None:
         return
+    items = reader.list_items(block)
     for index in indices:
-        checked = _read_item(block, index, genesis)
+        checked = _check_item(items[index], genesis)
         if isinstance(checked, ExecutorCertificate) and _is_verdict_on(checked, bundle_id):
             result = executed.results[index]
             yield OrderedCertificate(height, index, result.item_id, checked, result)
@@ -141,14 +140,9 @@ def _get_kind(leaf: bytes) -> int:
         return 0
 
 
-def _read_item(block: FinalizedBlock, index: int, genesis: Genesis) -> CheckedItem | None:
-    """Decode the item at `index`. Its signatures are not verified again."""
-    for batch in block.batches:
-        items = decode_payload(batch.payload)  # A Byzantine lane owner can misstate the header's item count.
-        if index < len(items):
-            return check_item(items[index], genesis.item_rules, _accept_any_signature)
-        index -= len(items)
-    return None
+def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
+    """Decode an item of the log. Its signatures are not verified again."""
+    return check_item(item, genesis.item_rules, _accept_any_signature)
 
 
 def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:

@@ -45,7 +45,6 @@ from sequencer.rpc.backend import (
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
 from sequencer.rpc.limits import RETRY_AFTER_MS
-from sequencer.types.batch import decode_payload
 from sequencer.types.bundle import MAX_CHANNEL
 from sequencer.types.commitment import MAX_CHAIN_LENGTH
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
@@ -387,4 +386,4 @@ def _read_items(reader: BlockReader, height: Height) -> tuple[bytes, ...] | None
     block = reader.get_block(height)
     if block is None:
         return None
-    return tuple(item for batch in block.batches for item in decode_payload(batch.payload))
+    return reader.list_items(block)

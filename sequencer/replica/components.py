@@ -22,8 +22,10 @@ from sequencer.consensus.l1_certifier import L1Certifier
 from sequencer.consensus.rollback import ROLLBACK_REASON, RollbackDetector
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.errors import UnknownEpochError
+from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.attestation_exchange import AttestationExchange
+from sequencer.interop.inbox_relay import InboxRelay
 from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
 from sequencer.interop.ranked_inclusion import RankedInclusion
 from sequencer.lanes.lanes import Lanes
@@ -336,6 +338,8 @@ class Components:
         self.attestations: AttestationExchange = AttestationExchange(
             genesis, config.verifier, bool(config.keys), config.executor, self.engine, self._certificate_inclusion
         )
+        executed = read_inbox_position(self.engine.get_system_value)
+        self.inbox: InboxRelay = InboxRelay(genesis.chain_id, self.committee, config.verifier, executed)
         self.block_sync: BlockSync = BlockSync(genesis.chain_id, self.committee, config.verifier, l1=genesis.l1)
         self.state_sync: StateSync = StateSync(
             genesis.chain_id, self.follower.committee, config.verifier, config.retain_heights, self.index, self.follower
@@ -354,6 +358,7 @@ class Components:
         self._delivery_inclusion = previous._delivery_inclusion
         self._certificate_inclusion = previous._certificate_inclusion
         self.relay = previous.relay
+        self.inbox = previous.inbox
         self.attestations = previous.attestations
         self.block_sync = previous.block_sync
         self.state_sync = previous.state_sync
@@ -375,7 +380,14 @@ class Components:
         self.mempool.rebind(size, self.index, self.engine, add_to_lane)
         self._delivery_inclusion.rebind(self.index, size, add_to_lane)
         self._certificate_inclusion.rebind(self.index, size, self.lanes.add_certificate if has_lane else None)
+        self.inbox.rebind(self.committee, self.index, self.lanes.add_certificate if has_lane else None)
+        self.update_inbox()
         self.update_block_sync()
+
+    def update_inbox(self) -> None:
+        """Tell the inbox relay how many entries have been executed (B4)."""
+        if self.config.genesis.l1 is not None:
+            self.inbox.on_executed(self.engine.height, read_inbox_position(self.engine.get_system_value))
 
     def update_block_sync(self) -> None:
         """Sync continuously unless this node takes part in the newest known epoch (R2, E6)."""

@@ -19,7 +19,15 @@ from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import INVALID_ITEM_KIND, SYSTEM_ITEM_KIND, CheckedItem, ClientItem, ItemKind, get_work
+from sequencer.types.item import (
+    INVALID_ITEM_KIND,
+    SYSTEM_ITEM_KIND,
+    CertifiedSegment,
+    CheckedItem,
+    ClientItem,
+    ItemKind,
+    get_work,
+)
 from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Digest, Instant, Nonce, ValidatorIndex
@@ -38,7 +46,19 @@ def classify_items(
     """
     lanes = [lane for lane, count in batches for _ in range(count)]
     kinds = [get_envelope_kind(leaf) for leaf in executed.namespaces[0].leaves] if executed.results else []
-    return [(lanes[result.index], _classify(result, kinds[result.index])) for result in executed.results]
+    entries = _find_inbox_entries(executed, len(lanes))
+    results = (*executed.results[: entries.start], *executed.results[entries.stop :])
+    return [(lane, _classify(result, kinds[result.index])) for lane, result in zip(lanes, results, strict=True)]
+
+
+def _find_inbox_entries(executed: ExecutedBlock, batched_count: int) -> range:
+    """Return the indices of the block's items that come from its INBOX item and not from a batch (B4)."""
+    count = len(executed.results) - batched_count
+    for result in executed.results if count else ():
+        kind = get_envelope_kind(executed.namespaces[0].leaves[result.index])
+        if kind == ItemKind.INBOX and result.status is Status.COMMIT:
+            return range(result.index + 1, result.index + 1 + count)
+    return range(0)
 
 
 def _classify(result: ItemResult, kind: int) -> ItemClass:
@@ -85,6 +105,15 @@ class FinishedBlock:
     block: FinalizedBlock
     checked: tuple[CheckedBatch, ...]
     executed: ExecutedBlock
+
+    def list_items(self) -> list[CheckedItem]:
+        """Return the item for each result, including the inbox entries."""
+        items = [checked for batch in self.checked for _, checked in batch]
+        if entries := _find_inbox_entries(self.executed, len(items)):
+            segment = items[entries.start - 1]
+            assert isinstance(segment, CertifiedSegment)
+            items[entries.start : entries.start] = [checked for _, checked in segment.items]
+        return items
 
 
 class ExecutionPipeline:

@@ -26,6 +26,7 @@ from sequencer.consensus.vote_history import ViewVotes
 from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.interop.client_session import ClientSession
+from sequencer.interop.inbox_relay import InboxRelay
 from sequencer.light.follower import CommitteeFollower
 from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.tables import DroppedTx
@@ -42,6 +43,7 @@ from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.committee import Committee
 from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import Evidence, SignedDigest
+from sequencer.types.inbox import SegmentVote
 from sequencer.types.item import CheckedItem, ClientItem
 from sequencer.types.l1 import L1Vote
 from sequencer.types.peer_messages import (
@@ -236,6 +238,11 @@ class Replica:
         return self._components.follower
 
     @property
+    def inbox(self) -> InboxRelay:
+        """The entries that this node has read from the L1. Callers must not modify it."""
+        return self._components.inbox
+
+    @property
     def observer_reason(self) -> str | None:
         """The reason why this validator follows the chain without signing, if it does (D1, D3)."""
         return self._components.observer_reason
@@ -316,6 +323,10 @@ class Replica:
                 self._components.attestations.on_votes(votes)
             case events.ClientResponded():
                 self._components.attestations.on_client_response(event)
+            case events.L1EntriesFinalized(block):
+                self._components.inbox.on_entries(block)
+            case events.L1FinalityViolated(reason):
+                self._components.inbox.halt(reason)
             case events.BlocksLoaded():
                 _append(effects, self._block_server.on_loaded(event))
             case events.BatchesLoaded():
@@ -414,6 +425,8 @@ class Replica:
                 self._certifier.on_certificate(message)
             case L1Vote():
                 self._components.l1_certifier.on_vote(peer, message)
+            case SegmentVote():
+                return self._components.inbox.on_vote(peer, message)
             case SignedDigest():
                 components = self._components
                 found = components.evidence.on_signed_digest(peer, message, components.find_conflicts(message))
@@ -457,6 +470,7 @@ class Replica:
                 effects.append(out.Send(peer, proposal))
             self._certifier.send_recent(index)
             self._components.l1_certifier.send_recent(index)
+            self._components.inbox.send_recent(index)
 
     def _on_peer_disconnected(self, peer: ValidatorId) -> None:
         self._components.peers.pop(peer, None)

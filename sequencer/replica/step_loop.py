@@ -67,6 +67,9 @@ class StepLoop:
             lag = max(lag, components.certifier.certified_height - components.engine.height)
             effects.extend(components.relay.poll(lag, now))
             effects.extend(components.attestations.poll(lag, now))
+            if lag <= components.config.genesis.parameters.max_delivery_lag:
+                components.inbox.poll(None if components.keys is None else components.keys.signer, now)
+            self._collect(components.inbox.effects, effects)
         else:
             components.stop_signing_on_alarm()
         for queue in (
@@ -217,12 +220,13 @@ class StepLoop:
         effects.append(out.StoreExecution(done.executed))
         self._components.certifier.on_executed(done.executed)
         self._components.relay.on_executed()
-        self._components.attestations.on_executed(done.executed, [item for batch in done.checked for _, item in batch])
+        self._components.update_inbox()
+        items = done.list_items()
+        self._components.attestations.on_executed(done.executed, items)
         sizes = zip((batch.header.lane for batch in done.block.batches), map(len, done.checked), strict=True)
         self._components.lanes.on_executed(classify_items(sizes, done.executed))
         for digest in self._components.lanes.on_delivered(done.block.header.cut):
             self._components.checks.release(digest)
-        items = [checked for batch in done.checked for _, checked in batch]
         own = [
             checked.id
             for batch, checks in zip(done.block.batches, done.checked, strict=True)

@@ -36,10 +36,11 @@ from sequencer.store.index import wrap_sqlite_errors
 from sequencer.store.interface import list_header_only_heights
 from sequencer.store.segments import FrameLocation, SegmentReader, list_segments
 from sequencer.store.transaction_index import FIND_TRANSACTION, STAGES
-from sequencer.types.batch import Batch
+from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
+from sequencer.types.item import insert_inbox_entries, is_inbox_item
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height, RollupId
 
@@ -145,6 +146,12 @@ class BlockReader:
             if block is None:
                 return
             yield block
+
+    def list_items(self, block: FinalizedBlock) -> tuple[bytes, ...]:
+        """Return an executed block's items by index, including the entries of its INBOX item (B4)."""
+        items = tuple(item for batch in block.batches for item in decode_payload(batch.payload))
+        executed = self.get_executed(block.header.height) if any(map(is_inbox_item, items)) else None
+        return items if executed is None else insert_inbox_entries(items, executed.results)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
         """Return the result of executing the block at `height`."""

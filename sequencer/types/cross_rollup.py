@@ -19,7 +19,7 @@ from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
 from sequencer.types.bundle import MAX_OPERATIONS_PER_LEG
 from sequencer.types.leaves import LegIndex, MerklePath, encode_leg_leaf
-from sequencer.types.primitives import Address, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 
 DELIVER_KIND = 5
 """The item kind of a delivery."""
@@ -41,6 +41,11 @@ class CrossRollupMessage(WireStruct, frozen=True, dict=True):
     def validate(self) -> None:
         if self.source == self.destination:
             raise DecodeError("destination", "must differ from the source")
+
+    @property
+    def is_deposit(self) -> bool:
+        """Whether the message comes from the L1 instead of an outbox (B5)."""
+        return self.source == SYSTEM_NAMESPACE
 
     @cached_property
     def id(self) -> Digest:

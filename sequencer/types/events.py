@@ -18,6 +18,7 @@ from sequencer.types.block import FinalizedBlock
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.execution_api import ClientCall, ClientResult
+from sequencer.types.inbox import Segment
 from sequencer.types.item import CheckedItem, estimate_decoded_bytes
 from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
@@ -169,6 +170,24 @@ class ClientResponded:
 
 
 @dataclass(frozen=True, slots=True)
+class L1EntriesFinalized:
+    """The host has read inbox entries in a finalized L1 block (B4).
+
+    The replica keeps only what continues `Replica.inbox.position` and fits, so the host must offer the rest again.
+    """
+
+    block: Segment
+    """Valid entries that extend to the block's last one, and start at its first one or at that position."""
+
+
+@dataclass(frozen=True, slots=True)
+class L1FinalityViolated:
+    """The host has seen a finalized L1 block change. The replica stops signing segments (B7)."""
+
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
 class TimerFired:
     """The time that the replica requested through `get_timer` has been reached."""
 
@@ -194,6 +213,8 @@ Event: TypeAlias = (
     | SnapshotInstalled
     | ExecutorVotesReceived
     | ClientResponded
+    | L1EntriesFinalized
+    | L1FinalityViolated
     | TimerFired
     | Continued
 )
@@ -206,6 +227,8 @@ def estimate_bulk_bytes(event: Event) -> int:
             return len(batch.payload)
         case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EpochChanges() | EvidenceMessage()):
             return MAX_MESSAGE_BYTES
+        case L1EntriesFinalized(block):
+            return sum(map(len, block.entries))
         case ItemsGossiped(_, checked) if checked:
             return sum(estimate_decoded_bytes(item, result) for item, result in checked.items())
         case ItemsSubmitted(_, items) | ItemsGossiped(items):

@@ -73,7 +73,7 @@ class SignedDigest(WireStruct, frozen=True):
     signature: Signature
 
     def validate(self) -> None:
-        if self.kind is SignatureKind.EXECUTOR:
+        if self.kind > SignatureKind.COMMITMENT:
             raise DecodeError("kind", "must be a kind that validators sign (1..6)")
         if self.kind is SignatureKind.NULLIFY and self.digest != ZERO_DIGEST:
             raise DecodeError("digest", "must be zero for a nullify vote")

@@ -182,6 +182,7 @@ class ItemRules:
     """The embedded EVM rollups by chain id."""
     client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The external rollups that an execution client runs, by chain id (A36)."""
+    has_l1: bool = False
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -262,6 +263,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == ANVIL_VM},
+            self.l1 is not None,
         )
 
     @property

@@ -15,7 +15,7 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta
 
-from sequencer.codec import U64, WireStruct, encode
+from sequencer.codec import U64, U64_MAX, WireStruct, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.errors import DecodeError
 from sequencer.ethereum.hashing import keccak
@@ -38,6 +38,11 @@ MAX_SEGMENT_ENTRIES = 64
 MAX_SEGMENT_BYTES = 48 << 10
 MAX_SEGMENT_FORCED_ITEMS = 16
 """With `MAX_FORCED_GAS`, this keeps a segment as cheap as the most expensive ordinary item."""
+
+FORCED_ONLY_HEIGHT = U64_MAX
+"""A bundle with this `valid_from` and `valid_until` never expires and is admissible only as a forced item (B8)."""
+FORCED_ONLY_ADDRESS = (0xF0CE).to_bytes(20)
+"""An Ethereum transaction with this address in its access list is admissible only as a forced item (B8)."""
 
 INBOX_EVENT_TOPIC = keccak(b"InboxEntry(uint64,bytes,bytes32)")
 """The first topic of the event `InboxEntry(uint64 indexed index, bytes entry, bytes32 inboxHash)`."""
@@ -74,6 +79,11 @@ class Deposit(NamedTuple):
     recipient: bytes
     """32 bytes. An EVM address is padded with zeros on the left."""
     gwei: int
+
+    @property
+    def evm_address(self) -> bytes | None:
+        """The recipient as an Ethereum address, or None if its padding is not zero."""
+        return None if any(self.recipient[:12]) else self.recipient[12:]
 
     def to_bytes(self) -> bytes:
         """Return the entry."""
@@ -139,6 +149,20 @@ def compute_entry_id(index: int, entry: Entry) -> Digest:
 
 def _hash_entry(index: int, data: bytes) -> Digest:
     return hash_tagged(Tag.INBOX_ENTRY, index.to_bytes(8), data)
+
+
+@dataclass(frozen=True)
+class ListedEntry:
+    """An entry other than a forced item, as a block lists it after its INBOX item."""
+
+    index: int
+    entry: Deposit | AcceptedCheckpoint | Freeze
+    rollup: RollupId | None = None
+    """The rollup in whose list a deposit appears, unless that rollup does not exist."""
+
+    @cached_property
+    def id(self) -> Digest:
+        return compute_entry_id(self.index, self.entry)
 
 
 def extend_inbox_hash(inbox_hash: Digest, entries: Iterable[bytes]) -> Digest:
@@ -218,6 +242,8 @@ class InboxBody(WireStruct, frozen=True):
     """In order of validator index. Listing keys lets the stateless checks, which know no committee, verify them."""
 
     def validate(self) -> None:
+        if self.first_index + len(self.entries) > U64_MAX:
+            raise DecodeError("first_index", "must leave room for the entries below 2**64")
         if not _fits_segment(self.entries):
             limits = f"{MAX_SEGMENT_BYTES} bytes and {MAX_SEGMENT_FORCED_ITEMS} forced items"
             raise DecodeError("entries", f"must have at most {limits}")

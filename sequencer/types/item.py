@@ -1,7 +1,7 @@
 """Decoding and stateless validation of items, the entries of the ordered log (A1, A3, A4).
 
 An item is encoded as [kind, body, signatures]. It is a client's bundle of operations or of Ethereum transactions, a
-certificate from an external rollup's executors, or the delivery of a cross-rollup message.
+certificate from an external rollup's executors, the delivery of a cross-rollup message, or a segment of the L1 inbox.
 The mempool and the execution engine both rely on `check_item`.
 Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
 
@@ -11,7 +11,8 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Annotated, Any, TypeAlias
 
 import msgspec
@@ -21,6 +22,7 @@ from sequencer.codec import WireStruct, cached_property, decode, encode
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
+from sequencer.types import inbox
 from sequencer.types.attestation import (
     AttestationKind,
     ExecutorBitmap,
@@ -34,9 +36,10 @@ from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
 from sequencer.types.genesis import ItemRules
-from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
+from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Digest, Nonce, Signature
+from sequencer.types.primitives import Digest, Epoch, Nonce, PublicKey, Signature
 from sequencer.types.signing import decode_signers
 
 
@@ -49,6 +52,7 @@ class ItemKind(enum.IntEnum):
     ROOT = AttestationKind.ROOT
     DELIVER = DELIVER_KIND
     EVM_BUNDLE = EVM_BUNDLE_KIND
+    INBOX = INBOX_KIND
 
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
@@ -62,6 +66,7 @@ SYSTEM_ITEM_KIND = 6
 
 _ITEM_OVERHEAD_BYTES = 1_024
 _OBJECT_BYTES = 112
+_INBOX_PREFIX = bytes((0x93, INBOX_KIND))
 
 
 class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value, tag_field="kind"):
@@ -148,7 +153,22 @@ class _DeliveryItem(WireStruct, frozen=True, tag=DELIVER_KIND, tag_field="kind")
 
 ClientItem: TypeAlias = SignedBundle | EvmBundle
 """An item that clients submit and mempools hold."""
-CheckedItem: TypeAlias = ClientItem | ExecutorCertificate | MessageDelivery | Rejection
+CheckedEntry: TypeAlias = ClientItem | ListedEntry | Rejection
+"""An inbox entry. A forced item stands for its entry."""
+
+
+@dataclass(frozen=True, slots=True)
+class CertifiedSegment:
+    """An INBOX item whose signatures are valid. Execution checks that the signers are a quorum (B4)."""
+
+    epoch: Epoch
+    segment: Segment
+    signers: tuple[PublicKey, ...]
+    items: tuple[tuple[bytes, CheckedEntry], ...]
+    """One for each entry. If the INBOX item is admitted, these follow it as items of the block."""
+
+
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | CertifiedSegment
 """A decoded item that passed the stateless checks, or the reason why it failed."""
 
 
@@ -163,6 +183,10 @@ def get_item_kind(checked: CheckedItem) -> int:
             return ItemKind.DELIVER
         case EvmBundle():
             return ItemKind.EVM_BUNDLE
+        case CertifiedSegment():
+            return ItemKind.INBOX
+        case ListedEntry():
+            return SYSTEM_ITEM_KIND if checked.rollup is None else ItemKind.DELIVER
         case Rejection():
             return INVALID_ITEM_KIND
 
@@ -170,7 +194,7 @@ def get_item_kind(checked: CheckedItem) -> int:
 def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
     """Return the id of the bundle or message. Any other item is identified by the hash of its bytes."""
     match checked:
-        case SignedBundle() | EvmBundle():
+        case SignedBundle() | EvmBundle() | ListedEntry():
             return checked.id
         case MessageDelivery(message):
             return message.id
@@ -189,6 +213,8 @@ def estimate_decoded_bytes(item: bytes, checked: CheckedItem) -> int:
     """Return an upper estimate of the memory that an item occupies together with the result of its checks."""
     if isinstance(checked, ClientItem):
         return checked.decoded_bytes
+    if isinstance(checked, CertifiedSegment):
+        return _ITEM_OVERHEAD_BYTES + 4 * len(item) + sum(estimate_decoded_bytes(*each) for each in checked.items)
     return _ITEM_OVERHEAD_BYTES + len(item) * (1 if isinstance(checked, Rejection) else 32)
 
 
@@ -215,9 +241,62 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
         if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT):
             certificate = decode_certificate_item(item)
             return check_certificate(certificate, rules, verifier) or certificate
+        if kind == ItemKind.INBOX:
+            return _check_inbox_item(decode(item, InboxItem, "item"), rules, verifier)
     except DecodeError as error:
         return Rejection(Reason.MALFORMED, error.path, error.reason)
     return Rejection(Reason.UNKNOWN_KIND, "item.kind", f"is {kind}")
+
+
+def _check_inbox_item(item: InboxItem, rules: ItemRules, verifier: Verifier) -> CertifiedSegment | Rejection:
+    body = item.body
+    if not rules.has_l1:
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "needs a network with an L1")
+    entries = list(map(inbox.decode_entry, body.entries))
+    segment = Segment(body.first_index, body.previous_hash, body.entries)
+    message = segment.compute_signing_bytes(rules.chain_id, body.epoch)
+    if len(body.signers) != len(item.signatures) or not all(
+        verifier(key, message, signature) for key, signature in zip(body.signers, item.signatures, strict=True)
+    ):
+        return Rejection(Reason.BAD_SIGNATURE, "item.signatures", "must be one valid signature for each signer")
+    items = (_check_entry(index, entry, rules, verifier) for index, entry in enumerate(entries, body.first_index))
+    return CertifiedSegment(body.epoch, segment, body.signers, tuple(items))
+
+
+def _check_entry(index: int, entry: inbox.Entry, rules: ItemRules, verifier: Verifier) -> tuple[bytes, CheckedEntry]:
+    if isinstance(entry, ForcedItem):
+        return entry.item, check_forced_item(entry.item, rules, verifier)
+    rollup = entry.rollup if isinstance(entry, inbox.Deposit) else None
+    exists = rollup in rules.embedded_rollups or rollup in rules.executor_sets
+    return entry.to_bytes(), ListedEntry(index, entry, rollup if exists else None)
+
+
+def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:
+    """Run the stateless checks of an item that arrives through the L1 (B8)."""
+    if len(item) > inbox.MAX_FORCED_ITEM_BYTES:
+        return Rejection(Reason.OVERSIZE, "item", f"must have at most {inbox.MAX_FORCED_ITEM_BYTES} bytes to be forced")
+    if item[:2] not in (bytes((0x93, ItemKind.BUNDLE)), bytes((0x93, ItemKind.EVM_BUNDLE))):
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions")
+    checked = check_item(item, rules, verifier)
+    if isinstance(checked, EvmBundle) and checked.gas > inbox.MAX_FORCED_GAS:
+        return Rejection(Reason.OVERSIZE, "item.transactions", f"must have at most {inbox.MAX_FORCED_GAS} gas in total")
+    assert isinstance(checked, ClientItem | Rejection)
+    return checked
+
+
+def is_inbox_item(item: bytes) -> bool:
+    """Return whether the bytes claim to be an INBOX item."""
+    return item.startswith(_INBOX_PREFIX)
+
+
+def insert_inbox_entries(items: Sequence[bytes], results: Sequence[ItemResult]) -> tuple[bytes, ...]:
+    """Return the bytes for each of a block's `results`, given the items of its batches (B4)."""
+    for index, item in enumerate(items if len(items) < len(results) else ()):
+        if is_inbox_item(item) and results[index].status is Status.COMMIT:
+            entries = map(inbox.decode_entry, decode(item, InboxItem, "item").body.entries)
+            listed = (entry.item if isinstance(entry, ForcedItem) else entry.to_bytes() for entry in entries)
+            return (*items[: index + 1], *listed, *items[index + 1 :])
+    return tuple(items)
 
 
 def _read_kind(item: bytes) -> int:

@@ -23,6 +23,7 @@ from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
+from sequencer.types.inbox import SegmentVote
 from sequencer.types.l1 import L1Vote
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
@@ -243,6 +244,7 @@ PeerMessage: TypeAlias = (
     | GetEpochChanges
     | EpochChanges
     | L1Vote
+    | SegmentVote
 )
 
 MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
@@ -270,6 +272,7 @@ MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
     (23, GetEpochChanges, Channel.DATA),
     (24, EpochChanges, Channel.DATA),
     (25, L1Vote, Channel.VOTES),
+    (26, SegmentVote, Channel.VOTES),
 )
 FIXED_SIZE_TYPES = frozenset(
     [
@@ -282,12 +285,24 @@ FIXED_SIZE_TYPES = frozenset(
         CommitmentVote,
         GetEpochChanges,
         L1Vote,
+        SegmentVote,
     ]
 )
 """Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
 
 _TYPES_WITH_EPOCH = frozenset(
-    [Vote, Have, Certificate, CommitmentVote, CommitmentCertificate, GetCertificates, GetBatches, SignedDigest, L1Vote]
+    [
+        Vote,
+        Have,
+        Certificate,
+        CommitmentVote,
+        CommitmentCertificate,
+        GetCertificates,
+        GetBatches,
+        SignedDigest,
+        L1Vote,
+        SegmentVote,
+    ]
 )
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
 _CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}

@@ -20,8 +20,9 @@ from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.inbox import FORCED_ONLY_HEIGHT
 from sequencer.types.outcome import Rejection, Status
-from sequencer.types.primitives import Digest
+from sequencer.types.primitives import Digest, Height
 
 
 class AdmissionChecks:
@@ -45,7 +46,7 @@ class AdmissionChecks:
 
     def check_bundle(self, index: int, bundle: Bundle, max_fee: int) -> PendingItem | Rejection:
         """Return a new `PendingItem` for the bundle at `index`, or the first failed check."""
-        rejection = system_state.check_payer(self._system, bundle, self._block.height, max_fee)
+        rejection = system_state.check_payer(self._system, bundle, self.get_validity_height(bundle), max_fee)
         rejection = rejection or system_state.check_state_room(bundle, self._system.get_amount, self._config.parameters)
         if rejection is not None:
             return rejection
@@ -59,6 +60,11 @@ class AdmissionChecks:
         if rejection is not None and self.find_early_abort(item, bundle, max_fee) is None:
             return rejection
         return item
+
+    def get_validity_height(self, bundle: Bundle) -> Height:
+        """Return the height that the bundle's validity window must contain (B8)."""
+        is_exempt = self._config.is_forced and bundle.valid_from == FORCED_ONLY_HEIGHT
+        return FORCED_ONLY_HEIGHT if is_exempt else self._block.height
 
     def check_delivery(self, index: int, delivery: MessageDelivery) -> PendingItem | Rejection:
         """Return a new `PendingItem` for the delivery at `index`, or the first failed check."""

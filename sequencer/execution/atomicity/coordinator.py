@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from heapq import heappop, heappush
 
-from sequencer.execution.atomicity import certificates, system_state
+from sequencer.execution.atomicity import certificates, inbox, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
@@ -60,9 +60,11 @@ from sequencer.types.attestation import (
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.evm_bundle import EvmBundle
+from sequencer.types.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedEntry
 from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
 
 
@@ -78,6 +80,7 @@ class Coordinator:
         auditors: Mapping[RollupId, Auditor],
     ) -> None:
         self._config = config
+        self._forced_config = inbox.make_forced_config(config)
         self._window = window
         self._table = table
         self._auditors = auditors
@@ -92,7 +95,9 @@ class Coordinator:
         self._block = block
         self._system = system
         self._decisions = BlockDecisions()
-        self._admission = AdmissionChecks(self._config, block, self._system, self._table, self._window, self._decisions)
+        tables = (self._table, self._window, self._decisions)
+        self._admission = AdmissionChecks(self._config, block, system, *tables)
+        self._forced_admission = AdmissionChecks(self._forced_config, block, system, *tables)
         self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system)})
         self.evm = EvmRunner(self._config, block, system, vms)
 
@@ -100,25 +105,33 @@ class Coordinator:
         """Recompute the verdicts of pending bundles after a restore, because snapshots do not store them."""
         for item in self._table.items.values():
             if item.bundle is not None and item.status is Status.PENDING:
+                if self._system.get(inbox.make_forced_key(item.id)):
+                    item.is_forced, item.held_fee = True, 0
                 run = collect_verdicts(item, item.bundle, self.runner, self._block.height)
                 if run is not None:
                     run.revert()
 
-    def apply(self, index: int, item_bytes: bytes, checked: CheckedItem) -> ItemResult | Sliced[ItemResult]:
+    def apply(
+        self, index: int, item_bytes: bytes, checked: CheckedItem, is_forced: bool = False
+    ) -> ItemResult | Sliced[ItemResult]:
         """Apply the block's item at `index` and queue any pending items that it affects.
 
         Ethereum transactions return a computation instead, which must finish before any other call or flush.
+        `is_forced` marks an item from the L1 inbox. `BlockRun` handles INBOX items themselves.
         """
         if isinstance(checked, SignedBundle):
-            return self._apply_bundle(index, checked.bundle)
+            return self._apply_bundle(index, checked.bundle, is_forced)
         if isinstance(checked, EvmBundle):
-            return self._apply_evm_bundle(index, checked)
+            return self._apply_evm_bundle(index, checked, is_forced)
+        if isinstance(checked, ListedEntry):
+            return self._apply_entry(index, checked)
         item_id = compute_item_id(item_bytes, checked)
         if isinstance(checked, ExecutorCertificate):
             rejection = self._apply_certificate(checked)
         elif isinstance(checked, Rejection):
             rejection = checked
         else:
+            assert isinstance(checked, MessageDelivery)
             return self._apply_delivery(index, checked)
         if rejection is not None:
             return ItemResult(index, item_id, Status.INADMISSIBLE, rejection.reason.value, 0)
@@ -175,15 +188,23 @@ class Coordinator:
 
     # Bundles and deliveries
 
-    def _apply_bundle(self, index: int, bundle: Bundle) -> ItemResult:
+    def _get_config(self, is_forced: bool) -> ExecutionConfig:
+        return self._forced_config if is_forced else self._config
+
+    def _get_admission(self, is_forced: bool) -> AdmissionChecks:
+        return self._forced_admission if is_forced else self._admission
+
+    def _apply_bundle(self, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
         if bundle.is_system or (self._table.is_independent(bundle) and not bundle.send_count):
-            return self._apply_independent(index, bundle)
-        max_fee = fees.compute_max_fee(bundle, self._config.parameters)
-        item = self._admission.check_bundle(index, bundle, max_fee)
+            return self._apply_independent(index, bundle, is_forced)
+        max_fee = fees.compute_max_fee(bundle, self._get_config(is_forced).parameters)
+        admission = self._get_admission(is_forced)
+        item = admission.check_bundle(index, bundle, max_fee)
         if isinstance(item, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
         system_state.consume_sequence(self._system, bundle)
-        outcome, run = self._admission.find_early_abort(item, bundle, max_fee), None
+        item.is_forced = is_forced
+        outcome, run = admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
             run = collect_verdicts(item, bundle, self.runner, self._block.height)
             outcome = self._find_outcome(item, bundle)
@@ -195,35 +216,39 @@ class Coordinator:
         fee = self._decide(item, bundle, outcome, run)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
-    def _apply_evm_bundle(self, index: int, bundle: EvmBundle) -> Sliced[ItemResult]:
-        rejection = self.evm.check(bundle)
-        if rejection is not None or self.evm.available_gas <= 0:
+    def _apply_evm_bundle(self, index: int, bundle: EvmBundle, is_forced: bool) -> Sliced[ItemResult]:
+        evm = EvmRunner(self._forced_config, self._block, self._system, self.evm.vms) if is_forced else self.evm
+        rejection = evm.check(bundle)
+        if rejection is not None or (evm.available_gas <= 0 and not is_forced):
             reason = Reason.GAS_FULL if rejection is None else rejection.reason
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, reason.value, 0)
-        outcome, failure, _, _ = yield from self.evm.apply(bundle)
+        outcome, failure, _, _ = yield from evm.apply(bundle)
         self._decisions.add_evm_bundle(bundle, (self._block.height, index), outcome, failure)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, 0)
 
-    def _apply_independent(self, index: int, bundle: Bundle) -> ItemResult:
+    def _apply_independent(self, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
         """Decide a bundle that cannot wait for anything. This fast path avoids building a `PendingItem`."""
-        result = self._run_independent(bundle)
+        result = self._run_independent(bundle, is_forced)
         if isinstance(result, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, result.reason.value, 0)
         outcome, fee, evaluation = result
         self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, evaluation)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
-    def _run_independent(self, bundle: Bundle) -> tuple[BundleOutcome, int, Evaluation] | Rejection:
+    def _run_independent(
+        self, bundle: Bundle, is_forced: bool = False
+    ) -> tuple[BundleOutcome, int, Evaluation] | Rejection:
         """Admit, charge and run a bundle, and return its outcome, fee and evaluation."""
-        parameters = self._config.parameters
+        parameters = self._get_config(is_forced).parameters
+        height = self._forced_admission.get_validity_height(bundle) if is_forced else self._block.height
         fee = fees.compute_fee(bundle, parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee, parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, height, fee, parameters)
         if rejection is not None:
             return rejection
         run = self.runner.run_independent(bundle, self._block)
         outcome, growth = self._find_independent_outcome(bundle, run.evaluation), sum(run.list_growth())
         if outcome is COMMIT and (growth or len(bundle.rollups) > 1):
-            outcome = self._account_for_commit(bundle, dict(enumerate(run.evaluation.outputs)), growth, owed=0)
+            outcome = self._account_for_commit(bundle, dict(enumerate(run.evaluation.outputs)), growth, 0, parameters)
         if outcome is not COMMIT:
             run.revert()
         elif growth > 0:
@@ -247,6 +272,28 @@ class Coordinator:
         if isinstance(item, Rejection):
             return ItemResult(index, message.id, Status.INADMISSIBLE, item.reason.value, 0)
         deliveries.record_delivery(self._system, message, self._block.height)
+        return self._start_delivery(index, item, message)
+
+    def _apply_entry(self, index: int, listed: ListedEntry) -> ItemResult:
+        """Apply an inbox entry other than a forced item. No limit can refuse it (B3, B5)."""
+        entry, outcome = listed.entry, COMMIT
+        if not isinstance(entry, Deposit):
+            inbox.record_notice(self._system, entry)
+        elif entry.gwei and entry.rollup in self._config.balance_rollups:
+            message = entry.to_message(listed.index)
+            self._system.add(reserves.make_in_transit_key(ETHER), entry.gwei)
+            return self._start_delivery(index, self._table.make_delivery_item(message, self._block, index), message)
+        elif entry.gwei and entry.rollup in self.evm.vms and entry.evm_address is not None:
+            self._system.add(reserves.make_reserve_key(entry.rollup, ETHER), entry.gwei)
+            growth = self.evm.vms[entry.rollup].deposit(entry.evm_address, entry.gwei * WEI_PER_GWEI)
+            self._system.add(system_state.STATE_BYTES_KEY, growth)
+        else:
+            inbox.return_deposit(self._system, entry)
+            outcome = inbox.BAD_DESTINATION
+        self._decisions.add_entry(listed.id, (self._block.height, index), outcome)
+        return ItemResult(index, listed.id, outcome.status, outcome.reason, 0)
+
+    def _start_delivery(self, index: int, item: PendingItem, message: CrossRollupMessage) -> ItemResult:
         if item.is_ready:
             self._decide_delivery(item, message)
         else:
@@ -257,7 +304,9 @@ class Coordinator:
         """Revert an undecided bundle's writes, hold its maximum fee and add it to the pending table."""
         if run is not None:
             run.revert()
-        item.held_fee = max_fee + compute_deposit(item, self._config)
+        item.held_fee = max_fee + compute_deposit(item, self._get_config(item.is_forced))
+        if item.is_forced:
+            self._system.set(inbox.make_forced_key(item.id), 1)
         system_state.hold_fee(self._system, bundle.payer, item.held_fee)
         self._table.defer(item)
 
@@ -306,13 +355,15 @@ class Coordinator:
         if outcome is not COMMIT:
             return outcome
         owed = self._compute_fee(item, bundle, COMMIT) - item.held_fee
-        return self._account_for_commit(bundle, item.outputs, item.growth, owed)
+        return self._account_for_commit(
+            bundle, item.outputs, item.growth, owed, self._get_config(item.is_forced).parameters
+        )
 
     def _account_for_commit(
-        self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int
+        self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int, parameters: Parameters
     ) -> BundleOutcome:
         """Update the state size and the reserves for a bundle that all its rollups accept, or abort it (A24, A28)."""
-        if abort := check_growth(self._system, bundle, growth, owed, self._config.parameters):
+        if abort := check_growth(self._system, bundle, growth, owed, parameters):
             return abort
         overdrawn = reserves.apply_burns_and_mints(self._system, bundle, outputs)
         if overdrawn is not None:
@@ -325,7 +376,7 @@ class Coordinator:
         growth = self.runner.deliver(message)
         embedded = sum(size for rollup, size in growth.items() if not self._config.is_external[rollup])
         delivered_id = measure_entry(deliveries.make_inbox_key(message.id), item.context.height)
-        self._system.add(system_state.STATE_BYTES_KEY, embedded + delivered_id)
+        self._system.add(system_state.STATE_BYTES_KEY, embedded + (0 if message.is_deposit else delivered_id))
         reserves.record_arrival(self._system, message)
         self._record_decision(item, COMMIT, 0, ())
 
@@ -342,7 +393,9 @@ class Coordinator:
             auditor.on_decided(item.id)
         fee = self._compute_fee(item, bundle, outcome)
         if outcome.status is Status.COMMIT:
-            fee += compute_state_fee(item.growth, self._config.parameters)
+            fee += compute_state_fee(item.growth, self._get_config(item.is_forced).parameters)
+        if item.is_forced:
+            self._system.set(inbox.make_forced_key(item.id), None)
         system_state.burn_fee(self._system, bundle.payer, fee, item.held_fee)
         if outcome.status is Status.ABORT and item.id in self._table.items:
             deliveries.release_sends(self._system, item.sends)
@@ -358,6 +411,8 @@ class Coordinator:
 
     def _compute_fee(self, item: PendingItem, bundle: Bundle, outcome: BundleOutcome) -> int:
         """Return the fee apart from state growth. A bundle that lacks a verdict does not pay for execution (A17)."""
+        if item.is_forced:
+            return 0
         heights = self._block.height - item.context.height
         key_fee = compute_key_fee(item, heights, self._config) if item.id in self._table.items else 0
         # mutant: timeout_charges_full_fee

@@ -95,6 +95,12 @@ class BlockDecisions:
         else:
             self.decided.append(DecidedItem(bundle, decision, (), evaluation.get_failures(), ()))
 
+    def add_entry(self, entry_id: Digest, position: tuple[Height, int], outcome: BundleOutcome) -> None:
+        """Record an inbox entry that had nothing to wait for. It has no verdicts."""
+        self._statuses[entry_id] = outcome.status
+        decision = Decision(entry_id, *position, outcome.status, outcome.reason, 0, ())
+        self.decided.append(DecidedItem(None, decision, (), (), ()))
+
     def add_evm_bundle(
         self, bundle: EvmBundle, position: tuple[Height, int], outcome: BundleOutcome, failure: LegFailure | None
     ) -> None:

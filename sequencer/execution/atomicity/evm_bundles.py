@@ -24,6 +24,7 @@ from sequencer.execution.vm.interface import VM, BlockContext, LegFailure
 from sequencer.state.journal import Journal
 from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.types.executed import Decision
+from sequencer.types.inbox import FORCED_ONLY_ADDRESS
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.primitives import RollupId
 
@@ -69,6 +70,8 @@ class EvmRunner:
         costs: dict[bytes, int] = {}
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path, (payer, _) = f"item.transactions[{index}]", bundle.nonces[index][0]
+            if not self.config.is_forced and any(each == FORCED_ONLY_ADDRESS for each, _ in transaction.access_list):
+                return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; send it through the L1")
             account = read_account(self.vms[rollup].state, transaction.sender)
             if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
                 nonces = f"next nonce {account.nonce}, tx nonce {transaction.nonce}"

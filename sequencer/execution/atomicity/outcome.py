@@ -43,6 +43,10 @@ class ExecutionConfig:
     """The embedded EVM rollups."""
     plugin_rollups: Collection[RollupId] = ()
     """The rollups whose VMs are not built in."""
+    balance_rollups: Collection[RollupId] = ()
+    """The rollups that can receive messages, and so deposits (A19, B5)."""
+    is_forced: bool = False
+    """Whether these are the settings for forced items (B8)."""
 
 
 class BundleOutcome(NamedTuple):

@@ -157,6 +157,7 @@ class PendingItem:
         "has_references",
         "held_fee",
         "id",
+        "is_forced",
         "is_joint",
         "is_queued",
         "message",
@@ -200,6 +201,8 @@ class PendingItem:
         """The numbers of ready embedded rollups and known outputs at the last run. Used to skip redundant runs."""
         self.work = 1 if bundle is None else bundle.work
         """The estimated execution cost (A3)."""
+        self.is_forced = False
+        """Whether the bundle arrived through the L1 (B8)."""
         self.is_queued = False
         """Whether the item is in the coordinator's re-evaluation queue."""
         self._record: PendingRecord | None = None

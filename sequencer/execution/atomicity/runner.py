@@ -137,7 +137,8 @@ class BundleRunner:
 
     def deliver(self, message: CrossRollupMessage) -> dict[RollupId, int]:
         """Apply a delivery to whichever of its two rollups this node executes, and return their growth (A19)."""
-        vms = {rollup: self._vms[rollup] for rollup in (message.source, message.destination) if self.is_local(rollup)}
+        rollups = (message.destination,) if message.is_deposit else (message.source, message.destination)
+        vms = {rollup: self._vms[rollup] for rollup in rollups if self.is_local(rollup)}
         checkpoints = {rollup: vm.checkpoint() for rollup, vm in vms.items()}
         apply_delivery(vms, message)
         return {rollup: vm.get_growth_since(checkpoints[rollup]) for rollup, vm in vms.items()}

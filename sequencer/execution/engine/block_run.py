@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.coordinator import Coordinator
+from sequencer.execution.atomicity.inbox import admit_segment
 from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.engine.epoch_end import end_epoch
 from sequencer.execution.messaging.outbox import OutboxTracker
@@ -21,9 +22,10 @@ from sequencer.execution.vm.interface import VM, BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import GAS_PER_WORK, CheckedItem, get_work
-from sequencer.types.outcome import ItemResult
+from sequencer.types.item import GAS_PER_WORK, CertifiedSegment, CheckedItem, compute_item_id, get_work
+from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 WORK_PER_FLUSH = 512
@@ -47,6 +49,7 @@ class BlockRun:
         vms: Mapping[RollupId, VM],
         header: BlockHeader,
         items: Sequence[tuple[bytes, CheckedItem]],
+        committees: CommitteeSource,
     ) -> None:
         self.header = header
         self.states = dict(states)
@@ -57,6 +60,9 @@ class BlockRun:
         self._coordinator = coordinator
         self._outboxes = outboxes
         self._items = items
+        self._committees = committees
+        self._entries = range(0)
+        """The indices of the inbox entries, which follow the one INBOX item that a block admits (B4)."""
         self.vms = vms
         self._system = Journal(states[SYSTEM_NAMESPACE])
         self._context = BlockContext(header.height, header.time_ms)
@@ -112,9 +118,12 @@ class BlockRun:
     def _apply_items(self, max_work: int) -> int:
         """Apply items until the budget is spent or pending items need re-evaluation, and return the work done."""
         work = 0
-        for index in range(len(self.results), len(self._items)):
+        while (index := len(self.results)) < len(self._items):
             item, checked = self._items[index]
-            result = self._paused or self._coordinator.apply(index, item, checked)
+            if isinstance(checked, CertifiedSegment):
+                result: ItemResult | Sliced[ItemResult] = self._apply_segment(index, item, checked)
+            else:
+                result = self._paused or self._coordinator.apply(index, item, checked, index in self._entries)
             if isinstance(result, ItemResult):
                 work += get_work(checked)
             else:
@@ -131,6 +140,17 @@ class BlockRun:
             if work >= max_work or self._coordinator.has_queued_items:
                 break
         return work
+
+    def _apply_segment(self, index: int, item: bytes, certified: CertifiedSegment) -> ItemResult:
+        """Admit an INBOX item and make its entries the next items of the block."""
+        item_id, committee = compute_item_id(item, certified), self._committees.get_committee(self.header.epoch)
+        if self._entries:
+            return ItemResult(index, item_id, Status.INADMISSIBLE, Reason.STALE.value, 0)
+        if rejection := admit_segment(self._system, certified, committee):
+            return ItemResult(index, item_id, Status.INADMISSIBLE, rejection.reason.value, 0)
+        self._entries = range(index + 1, index + 1 + len(certified.items))
+        self._items = (*self._items[: index + 1], *certified.items, *self._items[index + 1 :])
+        return ItemResult(index, item_id, Status.COMMIT, "", 0)
 
     def end(self, genesis: Genesis) -> None:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""

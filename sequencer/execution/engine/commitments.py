@@ -32,6 +32,7 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import ListedEntry
 from sequencer.types.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind
 from sequencer.types.leaves import (
     ExecutionEntry,
@@ -71,6 +72,8 @@ class BlockLeaves:
         elif isinstance(checked, MessageDelivery):
             for rollup, leaf in checked.leg_leaves:
                 namespaces[rollup].append(leaf)
+        elif isinstance(checked, ListedEntry) and checked.rollup is not None:
+            namespaces[checked.rollup].append(encode_leg_leaf(item_id, 0, 1, item_id))
 
     def flush(self, decided: Sequence[DecidedItem]) -> None:
         """Hash the new leaves and receipts. `decided` lists all of the block's decisions so far."""

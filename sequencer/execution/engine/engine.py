@@ -45,7 +45,7 @@ from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import seal_genesis
 from sequencer.execution.vm.interface import VM, BlockContext
-from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
+from sequencer.execution.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.attestation import Attestation
@@ -79,6 +79,7 @@ def make_execution_config(
         genesis.blocking_heights,
         tuple(genesis.item_rules.evm_rollups.values()),
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
+        frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
     )
 
 
@@ -272,7 +273,8 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"height {self._run.header.height} is not finished")
         if header.height != self.height + 1 or header.parent_digest != self.header.get_base(len(header.cut)).digest:
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
-        self._run = BlockRun(self._coordinator, self.outboxes, self._latest.states, self.create_vms(), header, items)
+        states, vms = self._latest.states, self.create_vms()
+        self._run = BlockRun(self._coordinator, self.outboxes, states, vms, header, items, self.committees)
         self._backlog_work = self._coordinator.get_unresolved_work()
 
     def step(self, max_work: int) -> bool:

@@ -6,7 +6,8 @@ through the log. The system state counts these movements:
     reserve/<rollup>/<asset>   the amount that the rollup holds, including messages whose delivery is not yet admitted
     in_transit/<asset>         the amount in deliveries that are admitted but have not yet credited their recipients
 
-An asset's counts are never negative and sum to its genesis supply, so none of them can overflow.
+An asset's counts are never negative and sum to at most its supply, so none of them can overflow. The supply is that of
+the genesis, plus the deposits in the case of ether (B5).
 """
 
 from __future__ import annotations

@@ -11,9 +11,11 @@ from collections.abc import Iterable
 
 from sequencer.codec import U64_MAX, decode
 from sequencer.errors import LocalError
+from sequencer.ethereum.state import read_account
 from sequencer.execution.vm.builtin.context import MAX_ASSET_LENGTH, OUTBOX_PREFIX
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import Genesis
+from sequencer.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer.types.inbox import ETHER
 from sequencer.types.primitives import StateValue
 
 BALANCE_PREFIX = "balance/"
@@ -38,6 +40,13 @@ def _read_asset(key: str) -> str:
     return parts[1] if key.startswith(BALANCE_PREFIX) else parts[-1]
 
 
+def _holds_ether(rollup: Rollup) -> bool:
+    if rollup.vm != EVM_VM:
+        return sum_assets(rollup.state)[ETHER] > 0
+    state = dict(rollup.state)
+    return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))
+
+
 def verify_genesis_assets(genesis: Genesis) -> None:
     """Raise `LocalError` if the genesis contains a message or could make a later delivery fail (A19)."""
     totals: Counter[str] = Counter()
@@ -47,6 +56,9 @@ def verify_genesis_assets(genesis: Genesis) -> None:
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: the outbox must be empty at genesis")
             if isinstance(value, bytes) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
+        if genesis.l1 is not None and _holds_ether(rollup):
+            remedy = "every unit must be backed by the contract, so fund accounts by deposits"
+            raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
         totals.update(sum_assets(rollup.state))
     for asset, total in sorted(totals.items()):
         if len(asset) > MAX_ASSET_LENGTH:

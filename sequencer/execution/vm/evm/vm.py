@@ -23,6 +23,7 @@ from sequencer.execution.vm.evm.execution import Environment, Execution, Interpr
 from sequencer.execution.vm.interface import BlockContext, VMFactory
 from sequencer.state.state_tree import StateTree
 from sequencer.types.genesis import Genesis, Rollup
+from sequencer.types.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.types.parameters import Parameters
 
 EMPTY_BLOCK_SECONDS = 2
@@ -39,9 +40,10 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
 
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
     """Return a rollup's initial state with block 0, whose extra data makes its hash unique to the rollup."""
+    forced_gas = 0 if genesis.l1 is None else MAX_SEGMENT_FORCED_ITEMS * MAX_FORCED_GAS
     header = Header(
         state_root=state.root,
-        gas_limit=genesis.parameters.evm_block_gas_limit,
+        gas_limit=genesis.parameters.evm_block_gas_limit + forced_gas,
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
     )
@@ -63,12 +65,13 @@ class EvmVM(BuiltinVM):
         self._transactions: list[IncludedTransaction] = []
         self._receipts: list[bytes] = []
         self._bloom = self._gas_used = 0
+        self._has_deposits = False
 
     def get_environment(self, block: BlockContext) -> Environment:
         """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
-        number, parameters = layout.read_head(self.state).number + 1, self._parameters
-        gas_limit, timestamp = parameters.evm_block_gas_limit, block.time_ms // 1_000
-        return Environment(self.rollup.chain_id, number, timestamp, gas_limit, parameters.evm_slow_precompiles)
+        head, timestamp = layout.read_head(self.state), block.time_ms // 1_000
+        is_slow = self._parameters.evm_slow_precompiles
+        return Environment(self.rollup.chain_id, head.number + 1, timestamp, head.gas_limit, is_slow)
 
     def execute_transaction(
         self, transaction: Transaction, environment: Environment, transient: TransientStorage
@@ -83,6 +86,13 @@ class EvmVM(BuiltinVM):
             nonce, balance, code_hash = layout.read_account(self.state, address)
             account = layout.Account(nonce + nonces, balance + wei, code_hash)
             self._journal.set(layout.make_account_key(address), account.to_bytes())
+
+    def deposit(self, address: bytes, wei: int) -> int:
+        """Credit ether from the L1 without running code, as EIP-4895 does, and return the state's growth (B5)."""
+        checkpoint, account = self.checkpoint(), layout.read_account(self.state, address)
+        self._journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
+        self._has_deposits = True
+        return self.get_growth_since(checkpoint)
 
     def include(self, included: IncludedTransaction) -> Sliced[None]:
         """Append a transaction to the open block. It can have 20,000 logs, so they are encoded in slices."""
@@ -99,9 +109,9 @@ class EvmVM(BuiltinVM):
         self._receipts.append(encode_receipt(included.raw, included.is_success, self._gas_used, bloom, logs))
 
     def end_block(self, block: BlockContext) -> None:
-        """Seal a block if the rollup has new transactions or has been idle for `EMPTY_BLOCK_SECONDS`."""
+        """Seal a block if the rollup has new transactions or deposits, or has been idle for `EMPTY_BLOCK_SECONDS`."""
         parent, timestamp = layout.read_head(self.state), block.time_ms // 1_000
-        if not self._transactions and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
+        if not (self._transactions or self._has_deposits) and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
             return
         self._journal.flush()
         header = Header(

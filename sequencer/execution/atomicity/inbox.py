@@ -1,0 +1,90 @@
+"""The admission of INBOX items, and the effects of inbox entries on the system state (B3-B5, B8).
+
+`sequencer.types.inbox` lists the keys that other components read. In addition, the system state has:
+
+    withdrawn/<hex L1 address>   the deposits of this sender that had a bad destination, in gwei
+    forced/<hex bundle id>       1 while a forced bundle is undecided, so that it owes no fee after a restore
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from msgspec import structs
+
+from sequencer.codec import U64_MAX
+from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.staking.committees import ReadState
+from sequencer.state.journal import Journal
+from sequencer.types import inbox
+from sequencer.types.committee import Committee
+from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Freeze
+from sequencer.types.item import CertifiedSegment
+from sequencer.types.outcome import Reason, Rejection, Status
+from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import Digest
+
+BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION", pays_full_fee=False)
+
+
+def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
+    """Return the number of executed entries and their hash."""
+    count, inbox_hash = read(inbox.INBOX_COUNT_KEY), read(inbox.INBOX_HASH_KEY)
+    return (count, inbox_hash) if isinstance(count, int) and isinstance(inbox_hash, bytes) else (0, ZERO_DIGEST)
+
+
+def admit_segment(system: Journal, certified: CertifiedSegment, committee: Committee) -> Rejection | None:
+    """Advance the inbox if a quorum of `committee` signed its next segment, or else change nothing (B4)."""
+    segment = certified.segment
+    if certified.epoch != committee.epoch:
+        return Rejection(Reason.STALE, "item.body.epoch", f"must be {committee.epoch}")
+    indices = {validator.public_key: index for index, validator in enumerate(committee.validators)}
+    signers = [indices.get(key, -1) for key in certified.signers]
+    # mutant: inbox_without_quorum
+    if signers != sorted(set(signers) - {-1}) or not committee.is_quorum(signers):
+        return Rejection(Reason.BAD_SIGNATURE, "item.body.signers", "must be a quorum of the committee, in its order")
+    # mutant: inbox_replayed
+    if (segment.first_index, segment.previous_hash) != read_inbox_position(system.get):
+        return Rejection(Reason.STALE, "item.body.first_index", "does not continue the executed inbox")
+    deposits = (entry.gwei for entry in map(inbox.decode_entry, segment.entries) if isinstance(entry, Deposit))
+    deposited = system.get_amount(inbox.ETHER_DEPOSITED_KEY) + sum(deposits)
+    if deposited > U64_MAX:  # The contract prevents this, but a Byzantine quorum must not be able to crash a node.
+        return Rejection(Reason.RESERVE, "item.body.entries", "would raise the supply of ether above a u64")
+    system.set(inbox.INBOX_COUNT_KEY, segment.end_index)
+    system.set(inbox.INBOX_HASH_KEY, segment.inbox_hash)
+    system.set(inbox.ETHER_DEPOSITED_KEY, deposited)
+    return None
+
+
+def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
+    """Record what the contract has reported about itself (B3)."""
+    if isinstance(entry, AcceptedCheckpoint):
+        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch + 1, U64_MAX))
+        system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
+    else:
+        system.set(inbox.BRIDGE_FROZEN_KEY, 1)
+
+
+def return_deposit(system: Journal, deposit: Deposit) -> None:
+    """Let the sender of a deposit with a bad destination withdraw it (B5)."""
+    checkpoint = system.checkpoint()
+    system.add(f"withdrawn/{deposit.sender.hex()}", deposit.gwei)
+    system.add(STATE_BYTES_KEY, sum(system.list_growth_since(checkpoint)))
+
+
+def make_forced_key(bundle_id: Digest) -> str:
+    """Return the key that marks a pending bundle as forced."""
+    return f"forced/{bundle_id.hex()}"
+
+
+def make_forced_config(config: ExecutionConfig) -> ExecutionConfig:
+    """Return the settings for forced items, which pay no fee and ignore the limits that others can exhaust (B8).
+
+    The limits on a segment bound their cost instead.
+    """
+    fees = {name: 0 for name in Parameters.__struct_fields__ if name.startswith("fee_")}
+    limits = ("max_state_bytes", "max_joint_bundles_per_rollup", "max_pending_items_per_rollup")
+    parameters = structs.replace(config.parameters, **fees, **dict.fromkeys(limits, U64_MAX))
+    return replace(config, parameters=parameters, is_forced=True)
