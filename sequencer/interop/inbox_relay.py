@@ -158,10 +158,8 @@ class InboxRelay:
 
     def _assemble(self, segment: Segment) -> InclusionCandidate | None:
         """Verify the new votes for the segment, and return its item if a quorum has signed."""
-        validators, message = (
-            self._committee.validators,
-            segment.compute_signing_bytes(self._chain_id, self._committee.epoch),
-        )
+        validators = self._committee.validators
+        message = segment.compute_signing_bytes(self._chain_id, self._committee.epoch)
         for peer, votes in self._votes.items():
             vote = votes.get(segment.first_index)
             if peer in self._verified or vote is None or vote.inbox_hash != segment.inbox_hash:

@@ -123,6 +123,22 @@ class ExecutionConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class L1ReaderConfig:
+    """The `[l1]` table (B4)."""
+
+    url: str = ""
+    """The Ethereum JSON-RPC endpoint from which a validator reads deposits and forced items, if the genesis names an
+    L1. The validator trusts it, so each operator should run their own. Other nodes need none.
+    """
+    poll_seconds: Annotated[float, Meta(ge=0.05, le=600)] = 1.0
+    """The interval at which the node asks for the latest finalized block."""
+
+    def __post_init__(self) -> None:
+        if self.url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.url):
+            raise ValueError('url: expected an empty string or a URL such as "http://127.0.0.1:8545"')
+
+
+@dataclass(frozen=True, slots=True)
 class LogConfig:
     """The `[log]` table."""
 
@@ -165,6 +181,8 @@ class NodeConfig:
     """Settings that only a validator accepts."""
     executor: ExecutionConfig = field(default_factory=ExecutionConfig, metadata={"role": "executor"})
     """Settings that only an executor accepts."""
+    l1: L1ReaderConfig = field(default_factory=L1ReaderConfig)
+    """The connection to the L1, on which the network settles."""
     log: LogConfig = field(default_factory=LogConfig)
     """The event log, events.jsonl."""
     devnet: DevnetFaultsConfig = field(default_factory=DevnetFaultsConfig)

@@ -31,6 +31,7 @@ class Problem(enum.StrEnum):
     """A reason why a node is unhealthy. `docs/guides/monitoring.md` gives the remedies."""
 
     ALARM = enum.auto()
+    L1_FINALITY_VIOLATED = enum.auto()
     NOT_SIGNING = enum.auto()
     FROZEN = enum.auto()
     CLIENT_UNAVAILABLE = enum.auto()
@@ -149,6 +150,8 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.ALARM, statistics.alarm
     elif statistics.executor is not None and statistics.executor.dispute is not None:
         yield Problem.ALARM, statistics.executor.dispute
+    if statistics.inbox_halt_reason is not None:
+        yield Problem.L1_FINALITY_VIOLATED, statistics.inbox_halt_reason
     if statistics.observer_reason is not None:
         yield Problem.NOT_SIGNING, statistics.observer_reason
     if statistics.executor is not None and statistics.executor.is_frozen:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import groupby
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 import eth_abi
 import trio
@@ -18,7 +18,7 @@ from structlog.typing import FilteringBoundLogger
 from sequencer.errors import LocalError, SequencerError
 from sequencer.ethereum.hashing import keccak
 from sequencer.interop.inbox_relay import MAX_SEGMENTS, InboxPosition, InboxRelay
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.transport import Endpoint, RpcCaller
 from sequencer.types.events import L1EntriesFinalized, L1FinalityViolated
 from sequencer.types.inbox import INBOX_EVENT_TOPIC, Segment, decode_entry, extend_inbox_hash
 from sequencer.types.l1 import L1Config
@@ -28,8 +28,12 @@ MAX_LOG_BLOCKS = 2_000
 """The widest range of one `eth_getLogs`. Providers limit ranges and results, so each failure halves it."""
 MAX_RESPONSE_BYTES = 16 << 20
 
+Deliver: TypeAlias = Callable[[L1EntriesFinalized | L1FinalityViolated], None]
+
 
 class L1Block(NamedTuple):
+    """The number of a block and its hash in hexadecimal."""
+
     number: int
     hash: str
 
@@ -65,13 +69,13 @@ class L1Reader:
         """Whether the latest poll succeeded."""
         self.failures = 0
 
-    async def run(
-        self,
-        endpoint: RpcCaller,
-        poll_seconds: float,
-        deliver: Callable[[L1EntriesFinalized | L1FinalityViolated], None],
-    ) -> None:
+    async def run(self, url: str, poll_seconds: float, deliver: Deliver) -> None:
         """Poll until cancelled or until the replica has stopped signing segments."""
+        async with Endpoint(url, MAX_RESPONSE_BYTES) as endpoint:
+            await self.follow(endpoint, poll_seconds, deliver)
+
+    async def follow(self, endpoint: RpcCaller, poll_seconds: float, deliver: Deliver) -> None:
+        """Like `run`, with an open endpoint."""
         delay = poll_seconds
         while self._inbox.halt_reason is None:
             try:
@@ -192,7 +196,8 @@ async def _get_block(endpoint: RpcCaller, block: str) -> L1Block:
 
 async def _check_unchanged(endpoint: RpcCaller, block: L1Block) -> None:
     if (found := await _get_block(endpoint, hex(block.number))) != block:
-        raise _FinalityViolationError(f"finalized L1 block {block.number} changed from {block.hash} to {found.hash[:66]}")
+        change = f"from {block.hash[:66]} to {found.hash[:66]}"
+        raise _FinalityViolationError(f"finalized L1 block {block.number} changed {change}")
 
 
 def _group_by_block(logs: list[_Log], position: InboxPosition) -> Iterator[Segment]:

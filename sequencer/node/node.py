@@ -45,6 +45,7 @@ from sequencer.node.health import HealthMonitor
 from sequencer.node.home import Home, check_storage
 from sequencer.node.identity import check_validator_keys, find_executor_identity, make_network_config
 from sequencer.node.key_watcher import watch_key_sets
+from sequencer.node.l1_reader import L1Reader
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
 from sequencer.node.peer_directory import PeerDirectory
@@ -226,6 +227,11 @@ async def _run_services(
         log,
     )
     registry.register(health)
+    l1_reader = None
+    if genesis.l1 is not None and config.l1.url:
+        l1_reader = L1Reader(genesis.l1, replica.inbox, log)
+    elif genesis.l1 is not None and home.keys.is_validator:
+        log.warning("l1_not_configured", remedy="set l1.url, or this validator cannot sign deposits and forced items")
     backend = NodeBackend(
         config.name,
         genesis,
@@ -267,6 +273,8 @@ async def _run_services(
             partial(_maintain_store, store, log),
         ):
             nursery.start_soon(task)
+        if l1_reader is not None:
+            nursery.start_soon(l1_reader.run, config.l1.url, config.l1.poll_seconds, driver.inbox.put_nowait)
         url = f"http://{replace(rpc.listen, port=rpc_port)}"
         addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)

@@ -35,6 +35,7 @@ def collect_bounds(components: Components, now_ms: int) -> TableBounds:
         **components.lanes.get_bounds(now_ms, components.consensus.view - final_view),
         **components.mempool.get_bounds(),
         **components.relay.get_bounds(),
+        **components.inbox.get_bounds(),
         **components.certifier.get_bounds(),
         **components.checks.get_bounds(),
         **components.evidence.get_bounds(),
@@ -93,6 +94,8 @@ class ReplicaStatistics:
     """Set only on an executor of an external rollup."""
     counters: Mapping[str, int]
     """Event counts by name."""
+    inbox_halt_reason: str | None = None
+    """Why the node no longer signs segments of the L1 inbox, if it has stopped (B7)."""
 
 
 def collect_epoch_counters(components: Components) -> dict[str, int]:
@@ -142,6 +145,7 @@ def collect_statistics(components: Components, own_counters: Counter[str]) -> Re
         sync_state=components.sync_state,
         faulty_snapshot_peers=components.state_sync.get_faulty_peers(),
         executor=components.attestations.get_status(),
+        inbox_halt_reason=components.inbox.halt_reason,
         counters={
             "items_admitted": mempool.admitted,
             "items_rejected": mempool.rejected,

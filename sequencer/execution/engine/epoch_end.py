@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.merkle import compute_root
+from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.staking.committees import ReadState, read_committee, record_epoch_end
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
@@ -23,4 +24,4 @@ def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal, states: M
 
 def read_bridge_state(read: ReadState) -> BridgeState:
     """Return the state that the L1 checkpoint of the latest closing block reports (B1)."""
-    return BridgeState(ZERO_DIGEST, 0, 0, ZERO_DIGEST)
+    return BridgeState(ZERO_DIGEST, 0, *read_inbox_position(read))
