@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from sequencer.codec import encode
+from sequencer.types.accusation import Accusation
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.block import BlockHeader
 from sequencer.types.cross_rollup import MessageDelivery
@@ -22,7 +23,7 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.vm import BlockPosition
-from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, item, outcome
+from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, item, outcome, staking
 
 
 @lru_cache(maxsize=1_024)
@@ -43,6 +44,9 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     if isinstance(checked, ExecutorCertificate):
         attested = translate(checked.attestation, attestation.Attestation)
         return attestation.ExecutorCertificate(attested, checked.signers, checked.signatures)
+    if isinstance(checked, Accusation):
+        accusation: staking.Accusation = translate(checked, staking.Accusation)
+        return accusation
     assert isinstance(checked, MessageDelivery), "the specification has no EVM"
     delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
     return delivery

@@ -50,7 +50,7 @@ class EvidenceKind(enum.IntEnum):
         return f"X{self.value}"
 
 
-_SIGNATURE_KINDS = {
+SIGNATURE_KINDS = {
     EvidenceKind.DOUBLE_NOTARIZE: (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
     EvidenceKind.DOUBLE_FINALIZE: (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
     EvidenceKind.NULLIFY_AND_FINALIZE: (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
@@ -58,7 +58,8 @@ _SIGNATURE_KINDS = {
     EvidenceKind.DOUBLE_BATCH: (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
     EvidenceKind.DOUBLE_COMMITMENT: (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
 }
-_EVIDENCE_KINDS = {pair: kind for kind, pair in _SIGNATURE_KINDS.items()}
+"""The kinds of the first and second signature of each equivocation."""
+_EVIDENCE_KINDS = {pair: kind for kind, pair in SIGNATURE_KINDS.items()}
 
 
 class SignedDigest(WireStruct, frozen=True):
@@ -288,7 +289,7 @@ def decode_evidence(data: bytes, path: str = "evidence") -> Evidence:
 
 
 def _make_equivocation(kind: EvidenceKind, body: _EquivocationBody, path: str) -> Equivocation:
-    first_kind, second_kind = _SIGNATURE_KINDS[kind]
+    first_kind, second_kind = SIGNATURE_KINDS[kind]
     first = SignedDigest(first_kind, body.epoch, body.signer, body.number, *body.first)
     second = SignedDigest(second_kind, body.epoch, body.signer, body.number, *body.second)
     if first_kind is SignatureKind.NULLIFY and first.digest != ZERO_DIGEST:

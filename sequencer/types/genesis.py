@@ -182,7 +182,7 @@ class ItemRules:
     """The embedded EVM rollups by chain id."""
     client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The external rollups that an execution client runs, by chain id (A36)."""
-    has_l1: bool = False
+    l1: L1Config | None = None
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -207,6 +207,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
         executor_keys = [executor.public_key for rollup in self.rollups for executor in rollup.executors]
         _check_distinct("validators.name", [validator.name for validator in self.validators])
         _check_distinct("validators.public_key", validator_keys)
+        _check_distinct("validators.account", [each.account or each.public_key for each in self.validators])
         if self.l1 is not None:
             if any(len(validator.l1_address) != 20 for validator in self.validators):
                 raise DecodeError("validators.l1_address", "must have 20 bytes in a network with an L1")
@@ -263,7 +264,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == ANVIL_VM},
-            self.l1 is not None,
+            self.l1,
         )
 
     @property

@@ -1,7 +1,8 @@
 """Decoding and stateless validation of items, the entries of the ordered log (A1, A3, A4).
 
 An item is encoded as [kind, body, signatures]. It is a client's bundle of operations or of Ethereum transactions, a
-certificate from an external rollup's executors, the delivery of a cross-rollup message, or a segment of the L1 inbox.
+certificate from an external rollup's executors, the delivery of a cross-rollup message, a segment of the L1 inbox
+or an accusation.
 The mempool and the execution engine both rely on `check_item`.
 Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
 
@@ -23,6 +24,7 @@ from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError
 from sequencer.types import inbox
+from sequencer.types.accusation import ACCUSATION_KIND, Accusation, Offence
 from sequencer.types.attestation import (
     AttestationKind,
     ExecutorBitmap,
@@ -31,7 +33,7 @@ from sequencer.types.attestation import (
     attestation_from_fields,
     compute_attestation_signing_bytes,
 )
-from sequencer.types.bundle import Bundle, BundleHeader
+from sequencer.types.bundle import ACCUSE, SET_KEYS, Bundle, BundleHeader
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
@@ -41,6 +43,7 @@ from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
 from sequencer.types.primitives import Digest, Epoch, Nonce, PublicKey, Signature
 from sequencer.types.signing import decode_signers
+from sequencer.types.staking import Registration
 
 
 class ItemKind(enum.IntEnum):
@@ -53,6 +56,7 @@ class ItemKind(enum.IntEnum):
     DELIVER = DELIVER_KIND
     EVM_BUNDLE = EVM_BUNDLE_KIND
     INBOX = INBOX_KIND
+    ACCUSATION = ACCUSATION_KIND
 
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
@@ -151,6 +155,11 @@ class _DeliveryItem(WireStruct, frozen=True, tag=DELIVER_KIND, tag_field="kind")
     signatures: tuple[()]
 
 
+class _AccusationItem(WireStruct, frozen=True, tag=ACCUSATION_KIND, tag_field="kind"):
+    body: Accusation
+    signatures: tuple[()]
+
+
 ClientItem: TypeAlias = SignedBundle | EvmBundle
 """An item that clients submit and mempools hold."""
 CheckedEntry: TypeAlias = ClientItem | ListedEntry | Rejection
@@ -168,7 +177,7 @@ class CertifiedSegment:
     """One for each entry. If the INBOX item is admitted, these follow it as items of the block."""
 
 
-CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | CertifiedSegment
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | CertifiedSegment | Accusation
 """A decoded item that passed the stateless checks, or the reason why it failed."""
 
 
@@ -187,6 +196,8 @@ def get_item_kind(checked: CheckedItem) -> int:
             return ItemKind.INBOX
         case ListedEntry():
             return SYSTEM_ITEM_KIND if checked.rollup is None else ItemKind.DELIVER
+        case Accusation():
+            return ItemKind.ACCUSATION
         case Rejection():
             return INVALID_ITEM_KIND
 
@@ -232,12 +243,18 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
         if kind == ItemKind.BUNDLE:
             signed = decode(item, SignedBundle, "item")
             vars(signed)["item_bytes"] = item  # Fill the cache: the input is the canonical encoding.
-            return check_bundle(signed.bundle, rules) or _check_signatures(signed, verifier) or signed
+            rejection = check_bundle(signed.bundle, rules) or _check_signatures(signed, verifier)
+            if rejection is None and signed.bundle.is_system:
+                rejection = _check_signed_argument(signed.bundle, rules, verifier)
+            return rejection or signed
         if kind == ItemKind.EVM_BUNDLE:
             return check_evm_item(item, rules)
         if kind == ItemKind.DELIVER:
             delivery = decode(item, _DeliveryItem, "item").body
             return _check_delivery(delivery, rules) or delivery
+        if kind == ItemKind.ACCUSATION:
+            accusation = decode(item, _AccusationItem, "item").body
+            return accusation.offence.check("item.body.offence", rules, verifier) or accusation
         if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT):
             certificate = decode_certificate_item(item)
             return check_certificate(certificate, rules, verifier) or certificate
@@ -250,7 +267,7 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
 
 def _check_inbox_item(item: InboxItem, rules: ItemRules, verifier: Verifier) -> CertifiedSegment | Rejection:
     body = item.body
-    if not rules.has_l1:
+    if rules.l1 is None:
         return Rejection(Reason.UNKNOWN_KIND, "item.kind", "needs a network with an L1")
     entries = list(map(inbox.decode_entry, body.entries))
     segment = Segment(body.first_index, body.previous_hash, body.entries)
@@ -317,6 +334,21 @@ def _check_signatures(signed: SignedBundle, verifier: Verifier) -> Rejection | N
     for index, signer in enumerate(signers):
         if not verifier(signer, message, signatures[index]):
             return Rejection(Reason.BAD_SIGNATURE, f"item.signatures[{index}]", f"is not valid for {signer.hex()}")
+    return None
+
+
+def _check_signed_argument(bundle: Bundle, rules: ItemRules, verifier: Verifier) -> Rejection | None:
+    """Verify the signatures in the argument of `set_keys` or `accuse`, or raise `DecodeError` (K2, K3)."""
+    operation, path = bundle.legs[0].operations[0], "item.body.legs[0].operations[0].arguments"
+    if operation.name not in (SET_KEYS, ACCUSE):
+        return None
+    if len(operation.arguments) != 1 or not isinstance(data := operation.arguments[0], bytes):
+        raise DecodeError(path, f"must be one byte string for {operation.name}")
+    if operation.name == ACCUSE:
+        offence: Offence = decode(data, Offence, f"{path}[0]")
+        return offence.check(f"{path}[0]", rules, verifier)
+    if proof := decode(data, Registration, f"{path}[0]").find_invalid_proof(rules.chain_id, bundle.payer, verifier):
+        return Rejection(Reason.BAD_SIGNATURE, f"{path}[0].{proof}", "is not valid for this network and payer")
     return None
 
 

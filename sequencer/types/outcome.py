@@ -59,7 +59,10 @@ class Reason(str, enum.Enum):
     STATE_FULL = "STATE_FULL"
     """The state has no room for a new channel or for the delivery of a message (A28)."""
     STALE = "STALE"
-    """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one."""
+    """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one.
+
+    An accusation is stale if its key did not serve in that epoch or is no longer liable (K3).
+    """
     NO_PROOF = "NO_PROOF"
     """A delivery's Merkle path does not lead to the source rollup's outbox root (A19)."""
     DELIVERED = "DELIVERED"
@@ -75,7 +78,7 @@ class Reason(str, enum.Enum):
     GAS_FULL = "GAS_FULL"
     """The EVM rollups have spent their gas budget. The mempool retries the item (A34)."""
     DUPLICATE = "DUPLICATE"
-    """The log already contains the certificate, or the mempool already contains the bundle."""
+    """The log already contains the certificate, the offender is already slashed, or the mempool has the bundle."""
     QUEUE_FULL = "QUEUE_FULL"
     """The node has no capacity left, overall or for this channel or sequence number. The client should retry (O6)."""
 

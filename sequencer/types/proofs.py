@@ -41,7 +41,7 @@ MAX_LEAF_BYTES = 128
 MAX_DECIDED_AFTER = MAX_DECIDE_WITHIN
 """Every item is decided within this many blocks, even if it waits for earlier items (A21)."""
 
-_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=ItemKind.INBOX.value)]
+_EnvelopeKind: TypeAlias = Annotated[int, Meta(ge=INVALID_ITEM_KIND, le=max(ItemKind).value)]
 _Leaf: TypeAlias = Annotated[bytes, Meta(max_length=MAX_LEAF_BYTES)]
 
 

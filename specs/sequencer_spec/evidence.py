@@ -9,21 +9,11 @@ from typing import Annotated, ClassVar, TypeAlias
 from sequencer_spec.consensus.voting import list_invalid_lanes
 from sequencer_spec.encoding import U64, Range, encode, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
-from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, verify
+from sequencer_spec.signatures import EQUIVOCATIONS, SignatureKind, compute_signing_bytes, verify
 from sequencer_spec.types.batch import BatchHeader, Payload, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Digest, Epoch, Signature, ValidatorIndex
-
-EQUIVOCATIONS = {
-    1: (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
-    2: (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
-    3: (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
-    4: (SignatureKind.PROPOSAL, SignatureKind.PROPOSAL),
-    5: (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
-    6: (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
-}
-"""The kinds of the two signatures, by the number of the rule."""
 
 
 @dataclass(frozen=True)

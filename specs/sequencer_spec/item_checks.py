@@ -1,10 +1,11 @@
 """The stateless checks of an item, in their order of precedence (objects.md, "Stateless checks")."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Annotated, Any
 
-from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, convert, decode_value
+from sequencer_spec.encoding import U64, U64_MAX, DecodeError, InvalidError, Range, convert, decode, decode_value
 from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmTerms, decode_transaction, is_bound
 from sequencer_spec.signatures import decode_signers, verify
 from sequencer_spec.types.attestation import (
@@ -20,6 +21,7 @@ from sequencer_spec.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis
 from sequencer_spec.types.item import CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, RollupId
+from sequencer_spec.types.staking import Accusation, L1Offence, Offence, Registration
 
 
 class RejectedError(Exception):
@@ -40,7 +42,7 @@ def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
         check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
-        check(item[1] in (1, 2, 3, 4, 5, 7), Reason.UNKNOWN_KIND)
+        check(item[1] in (1, 2, 3, 4, 5, 7, 9), Reason.UNKNOWN_KIND)
         return _check_array(decode_value(item), genesis)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -54,6 +56,8 @@ def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
             signed: SignedBundle = convert(value, SignedBundle)
             check_bundle(signed.bundle, genesis)
             _check_signatures(signed.bundle.signers, signed.bundle.signing_bytes, signed.signatures)
+            if signed.bundle.is_system:
+                _check_staking_argument(signed.bundle, genesis)
             return signed
         case 2 | 3 | 4:
             layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap], ExecutorSignatures]
@@ -66,9 +70,37 @@ def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
             known = {rollup.id for rollup in genesis.rollups}
             check({delivery.message.source, delivery.message.destination} <= known, Reason.UNKNOWN_ROLLUP)
             return delivery
+        case 9:
+            accusation: Accusation = convert(value, tuple[U64, Accusation, tuple[()]])[1]
+            _check_offence(accusation.offence, genesis)
+            return accusation
         case _:
             _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
             return check_transactions(raws, terms, genesis, EVM_VM)
+
+
+def _check_staking_argument(bundle: Bundle, genesis: Genesis) -> None:
+    """K2, K3."""
+    name, arguments = bundle.legs[0].operations[0].name, bundle.legs[0].operations[0].arguments
+    if name not in ("set_keys", "accuse"):
+        return
+    (data,) = convert(arguments, tuple[bytes])
+    if name == "accuse":
+        _check_offence(decode(data, Offence), genesis)
+    else:
+        _check_verifies(partial(decode(data, Registration).verify, genesis.chain_id, bundle.payer))
+
+
+def _check_offence(offence: Offence, genesis: Genesis) -> None:
+    check(not isinstance(offence, L1Offence) or offence.is_for(genesis.l1), Reason.WRONG_CHAIN)
+    _check_verifies(partial(offence.verify, genesis.chain_id))
+
+
+def _check_verifies(verify_signatures: Callable[[], None]) -> None:
+    try:
+        verify_signatures()
+    except InvalidError:
+        raise RejectedError(Reason.BAD_SIGNATURE) from None
 
 
 def _check_signatures(keys: Sequence[bytes], message: bytes, signatures: Sequence[bytes]) -> None:

@@ -24,6 +24,17 @@ class SignatureKind(enum.IntEnum):
     EXECUTOR = 7
 
 
+EQUIVOCATIONS = {
+    1: (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
+    2: (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
+    3: (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
+    4: (SignatureKind.PROPOSAL, SignatureKind.PROPOSAL),
+    5: (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
+    6: (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
+}
+"""The kinds of the two signatures of an equivocation, by the number of the rule."""
+
+
 def get_public_key(seed: bytes) -> bytes:
     """Return the public key of a 32-byte seed (RFC 8032)."""
     return bytes(SigningKey(seed).verify_key)

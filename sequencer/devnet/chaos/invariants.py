@@ -144,5 +144,6 @@ def sum_assets(sample: Sample) -> Counter[str]:
 
 
 def sum_fees(sample: Sample) -> int:
-    """Return the sum of fee balances (the `deposit/` keys), held fees and burned fees."""
-    return sum(int(value) for key, value in sample.system.items() if key.split("/")[0] in ("deposit", "held", "burned"))
+    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees and burned fees."""
+    prefixes = ("deposit", "staked", "held", "burned")
+    return sum(int(value) for key, value in sample.system.items() if key.split("/")[0] in prefixes)

@@ -41,6 +41,7 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
+from sequencer.execution.atomicity.stake_operations import apply_accusation
 from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
@@ -50,6 +51,7 @@ from sequencer.execution.vm.evm.execution import Sliced
 from sequencer.execution.vm.interface import VM, BlockContext, Outputs
 from sequencer.state.journal import Journal, measure_entry
 from sequencer.types import fees
+from sequencer.types.accusation import Accusation
 from sequencer.types.attestation import (
     Attestation,
     ExecutorCertificate,
@@ -98,7 +100,7 @@ class Coordinator:
         tables = (self._table, self._window, self._decisions)
         self._admission = AdmissionChecks(self._config, block, system, *tables)
         self._forced_admission = AdmissionChecks(self._forced_config, block, system, *tables)
-        self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system)})
+        self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system, self._config.staking)})
         self.evm = EvmRunner(self._config, block, system, vms)
 
     def resume(self) -> None:
@@ -128,6 +130,8 @@ class Coordinator:
         item_id = compute_item_id(item_bytes, checked)
         if isinstance(checked, ExecutorCertificate):
             rejection = self._apply_certificate(checked)
+        elif isinstance(checked, Accusation):
+            rejection = apply_accusation(self._system, checked, self._block, self._config.staking)
         elif isinstance(checked, Rejection):
             rejection = checked
         else:

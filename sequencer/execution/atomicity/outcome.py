@@ -17,6 +17,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
+from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.execution.vm.evaluation import Evaluation
 from sequencer.execution.vm.interface import VMFactory
 from sequencer.types.attestation import Verdict
@@ -39,6 +40,7 @@ class ExecutionConfig:
     """The number of heights that executors must have had to respond before a timeout suspends their rollup (A13)."""
     blocking_heights: int
     """The number of heights for which a pending bundle may delay another item (A25)."""
+    staking: StakingRules
     evm_rollups: Collection[RollupId] = ()
     """The embedded EVM rollups."""
     plugin_rollups: Collection[RollupId] = ()

@@ -19,8 +19,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sequencer.codec import U64_MAX
-from sequencer.errors import LocalError
 from sequencer.state.journal import Journal, measure_entry
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
@@ -45,10 +43,7 @@ def make_fee_balance_key(payer: Address) -> str:
 
 
 def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the initial system state, or raise `LocalError` if the sum of all fee balances exceeds a u64."""
-    total = sum(amount for _, amount in genesis.fee_balances)
-    if total > U64_MAX:
-        raise LocalError(f"genesis.fee_balances: the total is {total}, above the limit of {U64_MAX}")
+    """Return the initial fee balances and state size."""
     balances = [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
     embedded = [entry for rollup in genesis.rollups if not rollup.executors for entry in rollup.state]
     size = sum(measure_entry(key, value) for key, value in (*balances, *embedded))

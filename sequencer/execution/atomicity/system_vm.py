@@ -6,10 +6,11 @@ first and then decides it at its position, like any other bundle that has nothin
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.stake_operations import make_stake_operations
 from sequencer.execution.atomicity.system_state import make_fee_balance_key
+from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.execution.vm.builtin.context import (
     LegContext,
-    OperationTable,
     Revert,
     Value,
     expect_count,
@@ -33,14 +34,11 @@ def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
         context.set(target, context.get_amount(target) + amount)
 
 
-SYSTEM_OPERATIONS: OperationTable = {PAY: pay}
-
-
 class SystemVM(BuiltinVM):
-    """Runs `SYSTEM_OPERATIONS` on the journal in which the coordinator also records fees and sequence numbers."""
+    """Runs system operations on the journal in which the coordinator also records fees and sequence numbers."""
 
-    def __init__(self, system: Journal) -> None:
-        super().__init__(SYSTEM_OPERATIONS, (), system.base)
+    def __init__(self, system: Journal, staking: StakingRules) -> None:
+        super().__init__({PAY: pay, **make_stake_operations(staking)}, (), system.base)
         self._journal = system
 
     def get_growth_since(self, checkpoint: int) -> int:

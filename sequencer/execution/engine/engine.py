@@ -41,6 +41,8 @@ from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
+from sequencer.execution.staking.genesis import make_genesis_stakes
+from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import seal_genesis
@@ -77,6 +79,7 @@ def make_execution_config(
         genesis.parameters,
         genesis.item_rules.min_decide_within,
         genesis.blocking_heights,
+        get_staking_rules(genesis),
         tuple(genesis.item_rules.evm_rollups.values()),
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
         frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
@@ -86,7 +89,8 @@ def make_execution_config(
 def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     """Return the initial state of every namespace, or raise `LocalError` if the genesis balances are invalid."""
     verify_genesis_assets(genesis)
-    states = {SYSTEM_NAMESPACE: build_tree(system_state.make_genesis_entries(genesis) + make_genesis_reserves(genesis))}
+    system = make_genesis_stakes(genesis) + system_state.make_genesis_entries(genesis) + make_genesis_reserves(genesis)
+    states = {SYSTEM_NAMESPACE: build_tree(system)}
     states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
     for rollup in genesis.item_rules.evm_rollups.values():
         states[rollup] = seal_genesis(states[rollup], genesis.get_rollup(rollup), genesis)

@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.execution.staking.ledger import read_amount, read_stake
+from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.simulation.checkers.assets import AssetChecker
 from sequencer.simulation.checkers.history import RunHistory
 from sequencer.simulation.external.checks import find_markers
@@ -142,7 +144,10 @@ class AtomicityChecker(Observer):
         self._get_marker = get_marker
         self._counts = counts
         self._height = 0
-        self._initial_fee_total = sum(amount for _, amount in history.genesis.fee_balances)
+        genesis = history.genesis
+        self._initial_fee_total = sum(amount for _, amount in genesis.fee_balances)
+        self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
+        self._accounts = {*dict(genesis.fee_balances), *(each.account for each in genesis.committee.validators)}
         self._fees: dict[Digest, int] = {}
         """The fee that each item has burned or, while it is pending, reserved."""
 
@@ -179,9 +184,14 @@ class AtomicityChecker(Observer):
 
     def _check_sums(self, engine: ExecutionEngine) -> None:
         self._assets.check_balances(engine)
-        fee_total = sum(engine.get_fee_balance(payer) for payer, _ in self._history.genesis.fee_balances)
+        read = engine.get_system_value
+        slashings = read_slashings(read, 0, read_amount(read, SLASHINGS_KEY))
+        accounts = self._accounts.union(each.accuser for each in slashings)
+        stakes = (read_stake(read, account) for account in accounts)
+        fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
+        fee_total += sum(each.amount - each.reward for each in slashings)
         if fee_total + sum(self._fees.values()) != self._initial_fee_total:
-            self._history.report_shared("A17", engine.height, "fee balances and burned fees do not add up")
+            self._history.report_shared("A17", engine.height, "fee balances, stakes and burned fees do not add up")
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check the asset and fee totals on each up-to-date node."""

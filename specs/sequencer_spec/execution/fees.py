@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence, Sized
 
-from sequencer_spec.encoding import U64_MAX, encode, require
+from sequencer_spec.encoding import encode
 from sequencer_spec.execution.messages import count_sends
 from sequencer_spec.execution.vm import State
 from sequencer_spec.types.bundle import Bundle, Leg, NonceIs, OutputReference
@@ -16,11 +16,10 @@ DELIVERY_BYTES = 223
 
 
 class FeeAccounts:
-    """Sequence numbers and fees. The sum of fee balances, held fees and burned fees is constant (A6, A17)."""
+    """Sequence numbers and fees. The sum of fee balances, stakes, held and burned fees is constant (A6, A17)."""
 
     def __init__(self, genesis: Genesis) -> None:
         self.fee_balances = dict(genesis.fee_balances)
-        require(sum(self.fee_balances.values()) <= U64_MAX, "the total of the fee balances is a u64")
         self.sequences: dict[tuple[Address, int], int] = {}
         self.held = 0
         self.burned = 0
@@ -109,6 +108,11 @@ def count_prepaid_bytes(bundle: Bundle) -> int:
 def measure(state: State) -> int:
     """Return the total size of the entries (A28)."""
     return sum(32 + len(key) + (0 if isinstance(value, int) else len(value)) for key, value in state.items() if value)
+
+
+def measure_growth(before: State, after: State) -> int:
+    """Return the bytes that a change of the system state adds. Entries that shrink earn no credit (A28)."""
+    return sum(max(0, measure({key: value}) - measure({key: before.get(key, 0)})) for key, value in after.items())
 
 
 def count_work(bundle: Bundle | None) -> int:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from sequencer_spec.execution.access import read_access
@@ -29,11 +30,14 @@ from sequencer_spec.execution.fees import (
     count_prepaid_bytes,
     count_work,
     measure,
+    measure_growth,
 )
 from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
 from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.reserves import Reserves
-from sequencer_spec.execution.vm import BlockPosition, State
+from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
+from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking
+from sequencer_spec.execution.vm import BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.types.attestation import (
@@ -50,6 +54,7 @@ from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Rejection, Status
 from sequencer_spec.types.primitives import Address, Digest, Height, RollupId
+from sequencer_spec.types.staking import Accusation
 
 LOOK_BACK_HEIGHTS = 1_024
 LOOK_BACK_OUTCOMES = 65_536
@@ -90,6 +95,7 @@ class Interpreter:
         self.messages = MessageTracker(self.rollups)
         self.reserves = Reserves(genesis)
         self.epochs = Epochs(genesis)
+        self.staking = Staking(genesis)
         self.claims_root: Digest = ZERO_DIGEST
         """That of the latest block, which is zero unless the block closes its epoch."""
         self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
@@ -140,7 +146,7 @@ class Interpreter:
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {"state_bytes": self.state_bytes, **self.reserves.entries}
-        state |= self.accounts.entries | self.messages.entries | self.epochs.entries
+        state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         return {key: value for key, value in state.items() if value}
@@ -185,11 +191,20 @@ class Interpreter:
             self.messages.end_block(self.height, self.states)
         if self._block.is_closing:
             self.epochs.advance(EpochStart(self.height, self._block.time_ms), self._elect())
+            self._release_stakes()
             self.claims_root = self._commit_to_claims()
 
     def _elect(self) -> Sequence[Validator]:
         """Return the validators of the epoch after the next one (E1)."""
-        return self.epochs.committees[self.epochs.current + 1].validators
+        committees, epoch = self.epochs.committees, self.epochs.current
+        return self.staking.elect(committees[epoch], committees[epoch + 1], self._block)
+
+    def _release_stakes(self) -> None:
+        """Return unbonded stake to the fee balances (K4)."""
+        funded = sum(map(bool, self.fee_balances.values()))
+        released = self.staking.release(self.fee_balances, self._block, self.system_state)
+        self.state_bytes += FEE_BALANCE_BYTES * (sum(map(bool, self.fee_balances.values())) - funded)
+        self.state_bytes -= QUEUE_ENTRY_BYTES * released
 
     def _commit_to_claims(self) -> Digest:
         """Return the claims root of the closing block, which is never zero."""
@@ -207,8 +222,11 @@ class Interpreter:
             return self._apply_bundle(block, index, checked.bundle)
         if isinstance(checked, MessageDelivery):
             return self._deliver(block, index, checked)
-        assert isinstance(checked, ExecutorCertificate), "this interpreter has no EVM"
-        rejection = self._apply_certificate(checked)
+        if isinstance(checked, Accusation):
+            rejection = self._apply_accusation(checked)
+        else:
+            assert isinstance(checked, ExecutorCertificate), "this interpreter has no EVM"
+            rejection = self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
 
@@ -222,18 +240,57 @@ class Interpreter:
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
         self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
-        state: State = {address.hex(): amount for address, amount in self.fee_balances.items() if amount}
-        run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
-        growth = FEE_BALANCE_BYTES * len(run.writes.keys() - state.keys())
+        reason, staking, balances, burned = self._run_system_operation(block, bundle)
+        growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
         state_fee = self.parameters.fee_per_state_byte * growth
-        reason = f"NO:system:{run.rejection}" if run.rejection else self._check_room(growth)
-        if not reason and int(run.state.get(bundle.payer.hex(), 0)) < state_fee:
+        reason = f"NO:system:{reason}" if reason else self._check_room(growth)
+        if not reason and balances[bundle.payer] < state_fee:
             reason = "STATE_UNFUNDED"
         if not reason:
-            self.fee_balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
-            self.state_bytes, entry.state_fee = self.state_bytes + growth, state_fee
+            self._commit_system_change(staking, balances, burned, growth)
+            entry.state_fee = state_fee
         self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
         return self._get_result(entry, "")
+
+    def _run_system_operation(
+        self, block: BlockPosition, bundle: Bundle
+    ) -> tuple[str, Staking, dict[Address, int], int]:
+        """Return the revert reason, the resulting stakes and fee balances, and the stake that is burned."""
+        leg, staking, balances = bundle.legs[0], self.staking.copy(), dict(self.fee_balances)
+        is_staking = leg.operations[0].name in STAKING_OPERATIONS
+        if is_staking:  # `run_legs` then checks only the conditions.
+            bundle = replace(bundle, legs=(replace(leg, operations=()),))
+        state: State = {address.hex(): amount for address, amount in balances.items() if amount}
+        run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
+        balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
+        if run.rejection or not is_staking:
+            return run.rejection, staking, balances, 0
+        try:
+            return "", staking, balances, staking.run(leg.operations[0], leg.signer, balances, block, self.system_state)
+        except Revert as revert:
+            return f"{revert}@legs[0].operations[0]", self.staking, self.fee_balances, 0
+
+    def _measure_system_growth(self, staking: Staking, balances: dict[Address, int], burned: int, fee: int) -> int:
+        """Return the growth of the system state, in which the item's `fee` already counts as burned (A27, A28)."""
+        growth = measure_growth(self.staking.entries, staking.entries)
+        growth += measure_growth({"burned": self.burned + fee}, {"burned": burned})
+        funded = [account for account, amount in balances.items() if amount and not self.fee_balances.get(account)]
+        return growth + FEE_BALANCE_BYTES * len(funded)
+
+    def _commit_system_change(self, staking: Staking, balances: dict[Address, int], burned: int, growth: int) -> None:
+        self.staking, self.accounts.fee_balances = staking, balances
+        self.accounts.burned += burned
+        self.state_bytes += growth
+
+    def _apply_accusation(self, accusation: Accusation) -> str:
+        """Slash without a fee and regardless of the state's size, or return why the item is inadmissible (K3)."""
+        staking, balances = self.staking.copy(), dict(self.fee_balances)
+        try:
+            burned = staking.slash(accusation, balances, self._block, self.system_state)
+        except Revert as revert:
+            return "DUPLICATE" if str(revert) == "SLASHED" else "STALE"
+        self._commit_system_change(staking, balances, burned, self._measure_system_growth(staking, balances, burned, 0))
+        return ""
 
     def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
         entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)

@@ -5,7 +5,6 @@ from typing import Any
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.evidence import (
-    EQUIVOCATIONS,
     Equivocation,
     Evidence,
     InvalidBatch,
@@ -16,7 +15,7 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, to_wire
 from sequencer_spec.proofs import verify_file
-from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.signatures import EQUIVOCATIONS, SignatureKind
 from sequencer_spec.types.batch import BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.parameters import Parameters

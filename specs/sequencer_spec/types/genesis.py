@@ -133,6 +133,8 @@ class Genesis:
         require(_are_distinct([validator.name for validator in self.validators]), "validator names must be distinct")
         require(_are_distinct([rollup.name for rollup in self.rollups]), "rollup names must be distinct")
         require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
+        accounts = [validator.account or validator.public_key for validator in self.validators]
+        require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         if self.l1 is not None:

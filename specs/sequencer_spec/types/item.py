@@ -12,6 +12,7 @@ from sequencer_spec.types.commitment import EnvelopeLeaf, LegLeaf
 from sequencer_spec.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_LEGS, SYSTEM_NAMESPACE, Digest, RollupId, Signature
+from sequencer_spec.types.staking import ACCUSATION_KIND, Accusation
 
 INVALID_ITEM_KIND = 0
 SYSTEM_ITEM_KIND = 6
@@ -40,7 +41,7 @@ class EvmBundle:
     rollups: tuple[RollupId, ...]
 
 
-CheckedItem: TypeAlias = SignedBundle | EvmBundle | ExecutorCertificate | MessageDelivery | Rejection
+CheckedItem: TypeAlias = SignedBundle | EvmBundle | ExecutorCertificate | MessageDelivery | Accusation | Rejection
 """The result of the stateless checks."""
 
 
@@ -55,6 +56,8 @@ def get_item_kind(checked: CheckedItem) -> int:
             return attestation.KIND
         case MessageDelivery():
             return DELIVER_KIND
+        case Accusation():
+            return ACCUSATION_KIND
         case Rejection():
             return INVALID_ITEM_KIND
 

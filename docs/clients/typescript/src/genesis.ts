@@ -78,6 +78,8 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   const keys = [...validators, ...rollups.flatMap(({ executors }) => executors)].map(({ publicKey }) => publicKey);
   c.check(isDistinct(keys), "genesis", "free of repeated validator and executor keys");
   c.check(isDistinct(validators.map(({ name }) => name)), "genesis.validators", "free of repeated names");
+  const accounts = validators.map(({ account, publicKey }) => account ?? publicKey);
+  c.check(isDistinct(accounts), "genesis.validators", "free of repeated stake accounts");
   c.check(isDistinct(rollups.map(({ name }) => name)), "genesis.rollups", "free of repeated names");
   c.check(
     isDistinct(rollups.flatMap(({ evmChainId }) => evmChainId || [])),

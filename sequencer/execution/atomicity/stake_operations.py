@@ -1,0 +1,118 @@
+"""The system operations of staking, and the movements of fee units between stakes and fee balances (K1-K4)."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from sequencer.codec import decode
+from sequencer.errors import DecodeError
+from sequencer.execution.atomicity.system_state import BURNED_KEY, STATE_BYTES_KEY, make_fee_balance_key
+from sequencer.execution.staking import ledger
+from sequencer.execution.staking.candidates import update_candidate
+from sequencer.execution.staking.registry import register
+from sequencer.execution.staking.slashing import slash
+from sequencer.execution.staking.unbonding import StakingRules, release_stakes, start_unbonding
+from sequencer.execution.vm.builtin.context import (
+    LegContext,
+    OperationTable,
+    Revert,
+    Value,
+    expect_count,
+    parse_amount,
+    parse_argument,
+)
+from sequencer.execution.vm.interface import BlockContext
+from sequencer.state.journal import Journal
+from sequencer.types.accusation import Accusation, Offence
+from sequencer.types.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.staking import Registration
+
+
+def make_stake_operations(rules: StakingRules) -> OperationTable:
+    """Return the staking operations of the system VM."""
+    operations = {BOND: _bond, UNBOND: _unbond, SET_KEYS: _set_keys, ACCUSE: _accuse}
+    return {name: partial(operation, rules) for name, operation in operations.items()}
+
+
+def _bond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    expect_count(arguments, 1)
+    amount, system, account = parse_amount(arguments, 0), context.journal, context.signer
+    stake, balance = _read_unslashed(context), system.get_amount(make_fee_balance_key(account))
+    if balance < amount:
+        raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
+    if stake.bonded + amount < rules.stake_unit:
+        raise Revert("BELOW_MINIMUM", f"a bonded stake of at least {rules.stake_unit}", str(stake.bonded + amount))
+    system.add(make_fee_balance_key(account), -amount)
+    system.add(ledger.STAKED_KEY, amount)
+    system.set(ledger.make_stake_key(account), stake._replace(bonded=stake.bonded + amount).to_bytes())
+    update_candidate(system, account, rules.stake_unit)
+
+
+def _unbond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    expect_count(arguments, 1)
+    amount = parse_amount(arguments, 0)
+    _read_unslashed(context)
+    start_unbonding(context.journal, context.signer, amount)
+    update_candidate(context.journal, context.signer, rules.stake_unit)
+
+
+def _set_keys(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    registration = _parse_encoded(arguments, Registration)
+    _read_unslashed(context)
+    register(context.journal, context.signer, registration)
+    update_candidate(context.journal, context.signer, rules.stake_unit)
+
+
+def _accuse(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    accusation = Accusation(context.signer, _parse_encoded(arguments, Offence))
+    if rejection := _slash_and_reward(context.journal, accusation, context.block, rules):
+        code = "SLASHED" if rejection.reason is Reason.DUPLICATE else "NOT_LIABLE"
+        raise Revert(code, "a key whose stake can be slashed", f"the key {rejection.detail}")
+
+
+def _read_unslashed(context: LegContext) -> ledger.Stake:
+    stake = ledger.read_stake(context.journal.get, context.signer)
+    if stake.is_slashed:
+        raise Revert("SLASHED", "an account that was never slashed", "slashed; use a new account and new keys")
+    return stake
+
+
+def _parse_encoded(arguments: tuple[Value, ...], schema: object) -> Any:
+    """Decode the only argument. This can fail only in a dry run, which skips `check_item`."""
+    expect_count(arguments, 1)
+    try:
+        return decode(parse_argument(arguments, 0, bytes), schema, "arguments[0]")
+    except DecodeError as error:
+        raise Revert("BAD_ARGUMENT", "a canonical encoding", str(error)) from None
+
+
+def _slash_and_reward(
+    system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
+) -> Rejection | None:
+    slashing = slash(system, accusation, block, rules)
+    if isinstance(slashing, Rejection):
+        return slashing
+    system.add(make_fee_balance_key(accusation.accuser), slashing.reward)
+    system.add(BURNED_KEY, slashing.amount - slashing.reward)
+    return None
+
+
+def apply_accusation(
+    system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
+) -> Rejection | None:
+    """Apply an unsigned accusation. Its growth is counted but never refused, so a full state protects no offender."""
+    checkpoint = system.checkpoint()
+    if rejection := _slash_and_reward(system, accusation, block, rules):
+        return rejection
+    system.add(STATE_BYTES_KEY, sum(growth for growth in system.list_growth_since(checkpoint) if growth > 0))
+    return None
+
+
+def pay_out_unbonded(system: Journal, time_ms: int, rules: StakingRules) -> None:
+    """Return the stakes whose unbonding period is over to their fee balances (K4)."""
+    for account, amount, freed_bytes in release_stakes(system, time_ms, rules):
+        checkpoint = system.checkpoint()
+        system.add(make_fee_balance_key(account), amount)
+        system.add(STATE_BYTES_KEY, sum(system.list_growth_since(checkpoint)) - freed_bytes)

@@ -1,0 +1,32 @@
+"""The stakes and registrations of the genesis validators (K1)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.codec import U64_MAX, encode
+from sequencer.errors import LocalError
+from sequencer.execution.staking import ledger
+from sequencer.execution.staking.candidates import encode_candidates
+from sequencer.types.genesis import Genesis
+from sequencer.types.primitives import StateValue
+
+
+def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:
+    """Return the initial staking records, or raise `LocalError` if the supply of fee units would exceed a u64."""
+    validators, unit = genesis.committee.validators, genesis.parameters.stake_unit
+    stakes = {validator.account: validator.power * unit for validator in validators}
+    supply = sum(stakes.values()) + sum(amount for _, amount in genesis.fee_balances)
+    if supply > U64_MAX:
+        raise LocalError(f"genesis.fee_balances: the total with all stakes is {supply}, above the limit of {U64_MAX}")
+    entries: dict[str, StateValue] = {ledger.STAKED_KEY: sum(stakes.values())}
+    entries[ledger.VALIDATOR_IDS_KEY] = len(validators)
+    for validator in validators:
+        account = validator.account
+        entries[ledger.make_stake_key(account)] = ledger.Stake(stakes[account]).to_bytes()
+        entries[ledger.make_validator_key(account)] = encode(replace(validator, power=1))
+        entries[ledger.make_name_key(validator.name)] = account
+        for role, key in ledger.map_record_keys(validator).items():
+            entries[key] = ledger.KeyRecord(account, end_epoch=2 if role in ledger.SIGNING_ROLES else 0).to_bytes()
+    entries.update((key, page) for key, page in encode_candidates(stakes, unit).items() if page)
+    return list(entries.items())

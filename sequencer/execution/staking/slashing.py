@@ -1,0 +1,78 @@
+"""Take the stake of a validator that has equivocated (K3). `check_item` has already verified the signatures.
+
+slashing/<index>   a `Slashing`
+slashings          their number; an account is slashed at most once
+"""
+
+from __future__ import annotations
+
+from sequencer.codec import U64, WireStruct, decode, encode
+from sequencer.execution.staking import ledger
+from sequencer.execution.staking.candidates import update_candidate
+from sequencer.execution.staking.committees import ReadState
+from sequencer.execution.staking.unbonding import StakingRules, is_liability_over
+from sequencer.execution.vm.interface import BlockContext
+from sequencer.state.journal import Journal
+from sequencer.types.accusation import Accusation, ConsensusOffence, Offence
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.primitives import Address, Epoch, Height
+from sequencer.types.staking import KeyRole
+
+REWARD_DIVISOR = 20
+"""The accuser receives 5% of the stake, rounded down."""
+SLASHINGS_KEY = "slashings"
+
+
+class Slashing(WireStruct, frozen=True):
+    """The record of a slashed account."""
+
+    account: Address
+    rule: str
+    """The id of the rule that defines the offence, such as "X1"."""
+    epoch: Epoch
+    """The epoch of the offence."""
+    height: Height
+    """The block that ordered the accusation."""
+    amount: U64
+    accuser: Address
+
+    @property
+    def reward(self) -> int:
+        """The part of `amount` that the accuser receives. The rest is burned."""
+        return self.amount // REWARD_DIVISOR
+
+
+def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: StakingRules) -> Address | Rejection:
+    """Return the account that an accusation would slash in a block with this time, or why it would have no effect."""
+    role = KeyRole.CONSENSUS if isinstance(offence, ConsensusOffence) else KeyRole.L1
+    record = ledger.read_key_record(read, ledger.make_record_key(role, offence.key))
+    if record is None or not record.first_epoch <= offence.epoch < record.end_epoch:
+        return Rejection(Reason.STALE, "offence.key", f"did not serve in epoch {offence.epoch}")
+    if is_liability_over(read, record, time_ms, rules):
+        return Rejection(Reason.STALE, "offence.key", "retired more than an unbonding period ago")
+    if ledger.read_stake(read, record.account).is_slashed:
+        return Rejection(Reason.DUPLICATE, "offence.key", "belongs to an account that is already slashed")
+    return record.account
+
+
+def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules) -> Slashing | Rejection:
+    """Remove all of the offender's stake, or change nothing. The caller pays the reward and burns the rest."""
+    offence = accusation.offence
+    account = find_offender(system.get, offence, block.time_ms, rules)
+    if isinstance(account, Rejection):
+        return account
+    stake = ledger.read_stake(system.get, account)
+    amount = stake.bonded + stake.unbonding
+    slashing = Slashing(account, offence.rule, offence.epoch, block.height, amount, accusation.accuser)
+    system.set(ledger.make_stake_key(account), ledger.Stake(is_slashed=True).to_bytes())
+    system.add(ledger.STAKED_KEY, -amount)
+    update_candidate(system, account, rules.stake_unit)
+    system.set(f"slashing/{system.get_amount(SLASHINGS_KEY)}", encode(slashing))
+    system.add(SLASHINGS_KEY, 1)
+    return slashing
+
+
+def read_slashings(read: ReadState, start: int, limit: int) -> list[Slashing]:
+    """Return up to `limit` records from index `start`, oldest first."""
+    values = (read(f"slashing/{index}") for index in range(start, start + limit))
+    return [decode(value, Slashing, "slashing") for value in values if isinstance(value, bytes)]

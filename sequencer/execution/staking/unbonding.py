@@ -1,0 +1,107 @@
+"""Hold unbonded stake for as long as it can be slashed, and then release it (K4).
+
+    unbonding/<16 hex digits>        an account in the queue; each account with unbonding stake appears once
+    unbonding_head, unbonding_tail   the position of the first entry, and the position after the last
+
+Each closing block visits a bounded number of accounts at the head. It releases their stake or moves them to the tail.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from sequencer.execution.staking.committees import ReadState
+from sequencer.execution.staking.ledger import (
+    EPOCH_KEY,
+    STAKED_KEY,
+    KeyRecord,
+    Stake,
+    make_stake_key,
+    read_amount,
+    read_stake,
+)
+from sequencer.execution.vm.builtin.context import Revert
+from sequencer.state.journal import Journal, measure_entry
+from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
+from sequencer.types.primitives import Address
+
+UNBONDING_EPOCHS = 3
+"""Stake is held for this many epochs after its last service, so that a halt cannot use up the period."""
+MAX_VISITS_PER_EPOCH = 256
+_HEAD_KEY, _TAIL_KEY = "unbonding_head", "unbonding_tail"
+
+
+class StakingRules(NamedTuple):
+    """The part of the genesis that staking operations need."""
+
+    stake_unit: int
+    unbonding_ms: int
+    has_l1: bool
+
+
+def get_staking_rules(genesis: Genesis) -> StakingRules:
+    """Return a network's rules."""
+    return StakingRules(genesis.parameters.stake_unit, genesis.parameters.unbonding_ms, genesis.l1 is not None)
+
+
+class Release(NamedTuple):
+    """An account that has left the queue."""
+
+    account: Address
+    amount: int
+    """What the caller must add to its fee balance. It is 0 if the account was slashed meanwhile."""
+    freed_bytes: int
+
+
+def is_liability_over(read: ReadState, service: Stake | KeyRecord, time_ms: int, rules: StakingRules) -> bool:
+    """Return whether the unbonding period after a stake's or key's last epoch of service has passed."""
+    # The contract trusts the committee of an epoch until it has accepted that epoch's checkpoint.
+    is_bridge_live = rules.has_l1 and not read(BRIDGE_FROZEN_KEY)
+    return (
+        0 < service.ended_ms <= time_ms - rules.unbonding_ms
+        and read_amount(read, EPOCH_KEY) >= service.end_epoch + UNBONDING_EPOCHS
+        and not (is_bridge_live and read_amount(read, ANCHORED_EPOCHS_KEY) < service.end_epoch)
+    )
+
+
+def start_unbonding(system: Journal, account: Address, amount: int) -> None:
+    """Move bonded stake to the account's unbonding stake and restart its period, or revert with INSUFFICIENT."""
+    stake = read_stake(system.get, account)
+    if stake.bonded < amount:
+        raise Revert("INSUFFICIENT", f"a bonded stake of at least {amount}", str(stake.bonded))
+    if not stake.unbonding:
+        _enqueue(system, account)
+    end_epoch = system.get_amount(EPOCH_KEY) + 2  # The next committee is already fixed.
+    system.set(make_stake_key(account), Stake(stake.bonded - amount, stake.unbonding + amount, end_epoch).to_bytes())
+
+
+def release_stakes(system: Journal, time_ms: int, rules: StakingRules) -> list[Release]:
+    """Visit the head of the queue after an election, and return the accounts whose unbonding is complete."""
+    head, epoch, releases = system.get_amount(_HEAD_KEY), system.get_amount(EPOCH_KEY), []
+    end = min(system.get_amount(_TAIL_KEY), head + MAX_VISITS_PER_EPOCH)
+    for key in map(_make_queue_key, range(head, end)):
+        account = system.get(key)
+        assert isinstance(account, bytes)
+        system.set(key, None)
+        stake = read_stake(system.get, account)
+        if stake.is_slashed or is_liability_over(system.get, stake, time_ms, rules):
+            releases.append(Release(account, stake.unbonding, measure_entry(key, account)))
+            system.add(STAKED_KEY, -stake.unbonding)
+            stake = Stake(stake.bonded, is_slashed=stake.is_slashed)
+        else:
+            _enqueue(system, account)
+            if not stake.ended_ms and epoch >= stake.end_epoch:
+                stake = stake._replace(ended_ms=time_ms)
+        system.set(make_stake_key(account), stake.to_bytes())
+    system.set(_HEAD_KEY, end)
+    return releases
+
+
+def _enqueue(system: Journal, account: Address) -> None:
+    system.set(_make_queue_key(system.get_amount(_TAIL_KEY)), account)
+    system.add(_TAIL_KEY, 1)
+
+
+def _make_queue_key(position: int) -> str:
+    return f"unbonding/{position:016x}"

@@ -1,0 +1,248 @@
+"""Stakes, registrations, elections, slashing and unbonding (staking.md, K1-K4).
+
+An operation that raises `Revert` may leave the objects half changed, so the interpreter runs it on copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass, replace
+
+from sequencer_spec import encoding
+from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.execution.election import assign_powers, get_min_size
+from sequencer_spec.execution.vm import BlockPosition, State, is_key, require
+from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import Address, Epoch, StateValue
+from sequencer_spec.types.staking import Accusation, ConsensusOffence, Offence, Registration, compute_peer_id
+
+OPERATIONS = ("bond", "unbond", "set_keys", "accuse")
+MAX_CANDIDATES = 256
+CANDIDATES_PER_PAGE = 25
+MAX_VISITS = 256
+UNBONDING_EPOCHS = 3
+QUEUE_ENTRY_BYTES = 90
+
+
+@dataclass(frozen=True)
+class Stake:
+    """An account's stake. The unbonding part backs the committees before `end_epoch`."""
+
+    bonded: int = 0
+    unbonding: int = 0
+    end_epoch: Epoch = 0
+    ended_ms: int = 0
+    is_slashed: bool = False
+
+
+@dataclass(frozen=True)
+class KeyRecord:
+    """A key's owner. The key served from `first_epoch` until before `end_epoch`."""
+
+    account: Address
+    first_epoch: Epoch = 0
+    end_epoch: Epoch = 0
+    ended_ms: int = 0
+
+
+def list_keys(validator: Validator) -> list[str]:
+    """Return the state keys for the consensus, L1, encryption and three host keys. A missing key gives ""."""
+    keys = (validator.public_key, validator.l1_address, validator.encryption_key)
+    names = (*(key.hex() for key in keys), validator.votes, validator.data, validator.open)
+    roles = ("consensus", "l1", "encryption", "host", "host", "host")
+    paths = [f"key/{role}/{name}" for role, name in zip(roles, names, strict=True)]
+    return [path if is_key(path) and not path.endswith("/") else "" for path in paths]
+
+
+def list_signing_keys(validators: Sequence[Validator]) -> list[str]:
+    """Return the state keys for the validators' consensus and L1 keys."""
+    return [key for validator in validators for key in list_keys(validator)[:2] if key]
+
+
+class Staking:
+    """The staking part of the system state. Methods that move fee units change the `balances` that they receive."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        validators, self._genesis = genesis.committee.validators, genesis
+        self.epoch: Epoch = 0
+        self.stakes = {each.account: Stake(each.power * genesis.parameters.stake_unit) for each in validators}
+        self.validators = {each.account: replace(each, power=1) for each in validators}
+        self.names = {each.name: each.account for each in validators}
+        self.keys = {key: KeyRecord(each.account) for each in validators for key in list_keys(each) if key}
+        for key in list_signing_keys(validators):
+            self.keys[key] = replace(self.keys[key], end_epoch=2)
+        self.validator_ids = len(validators)
+        self.candidates: list[Address] = []
+        self._rank(list(self.stakes))
+        self.queue: list[Address] = []
+        self.queue_head = 0
+        self.slashings: list[bytes] = []
+        supply = self.staked + sum(amount for _, amount in genesis.fee_balances)
+        encoding.require(supply <= U64_MAX, "the total of the fee balances and stakes is a u64")
+
+    def copy(self) -> Staking:
+        """Return an independent copy."""
+        other = copy(self)
+        vars(other).update({name: copy(value) for name, value in vars(self).items() if isinstance(value, dict | list)})
+        return other
+
+    @property
+    def staked(self) -> int:
+        return sum(stake.bonded + stake.unbonding for stake in self.stakes.values())
+
+    @property
+    def entries(self) -> State:
+        """The keys of the system state, where zero stands for an absent key."""
+        state: State = {"epoch": self.epoch, "staked": self.staked, "validator_ids": self.validator_ids}
+        state |= {"unbonding_head": self.queue_head, "unbonding_tail": self.queue_head + len(self.queue)}
+        state |= {f"unbonding/{at:016x}": account for at, account in enumerate(self.queue, self.queue_head)}
+        state |= {"slashings": len(self.slashings)} | {f"slashing/{i}": each for i, each in enumerate(self.slashings)}
+        state |= {f"name/{name}": account for name, account in self.names.items()}
+        state |= {f"validator/{account.hex()}": encode(each) for account, each in self.validators.items()}
+        for account, stake in self.stakes.items():
+            fields = _pack(stake.bonded, stake.unbonding, stake.end_epoch, stake.ended_ms)
+            state[f"stake/{account.hex()}"] = fields + bytes([stake.is_slashed])
+        for key, record in self.keys.items():
+            state[key] = record.account + _pack(record.first_epoch, record.end_epoch, record.ended_ms)
+        for page, start in enumerate(range(0, len(self.candidates), CANDIDATES_PER_PAGE)):
+            accounts = self.candidates[start : start + CANDIDATES_PER_PAGE]
+            state[f"candidates/{page}"] = b"".join(each + _pack(self.stakes[each].bonded) for each in accounts)
+        return state
+
+    def _rank(self, applicants: Sequence[Address]) -> None:
+        """Keep the largest eligible stakes among the candidates and the applicants (K1)."""
+        bonded = {each: self.stakes.get(each, Stake()).bonded for each in (*self.candidates, *applicants)}
+        unit = self._genesis.parameters.stake_unit
+        eligible = [account for account in bonded if account in self.validators and bonded[account] >= unit]
+        self.candidates = sorted(eligible, key=lambda account: (-bonded[account], account))[:MAX_CANDIDATES]
+
+    def run(
+        self,
+        operation: Operation,
+        payer: Address,
+        balances: dict[Address, int],
+        block: BlockPosition,
+        bridge: Mapping[str, StateValue],
+    ) -> int:
+        """Run one of `OPERATIONS` that has passed the stateless checks, and return the stake that it burns."""
+        require(len(operation.arguments) == 1, "BAD_ARGUMENT")
+        argument, stake = operation.arguments[0], self.stakes.get(payer, Stake())
+        if operation.name == "accuse":
+            assert isinstance(argument, bytes)
+            return self.slash(Accusation(payer, decode(argument, Offence)), balances, block, bridge)
+        amount = argument if isinstance(argument, int) else 0
+        require(operation.name == "set_keys" or amount > 0, "BAD_ARGUMENT")
+        require(not stake.is_slashed, "SLASHED")
+        if operation.name == "bond":
+            require(balances[payer] >= amount, "INSUFFICIENT")
+            require(stake.bonded + amount >= self._genesis.parameters.stake_unit, "BELOW_MINIMUM")
+            balances[payer] -= amount
+            self.stakes[payer] = replace(stake, bonded=stake.bonded + amount)
+        elif operation.name == "unbond":
+            require(stake.bonded >= amount, "INSUFFICIENT")
+            self.stakes[payer] = Stake(stake.bonded - amount, stake.unbonding + amount, self.epoch + 2)
+            self.queue += [] if payer in self.queue else [payer]
+        else:
+            assert isinstance(argument, bytes)
+            self._register(payer, decode(argument, Registration))
+        self._rank([payer])
+        return 0
+
+    def _register(self, account: Address, new: Registration) -> None:
+        """K2."""
+        votes, data, open_host = map(compute_peer_id, new.hosts)
+        fields = (new.l1_address, new.encryption_key, votes, data, open_host, new.address)
+        validator = Validator(new.name, new.public_key, 1, self.validator_ids, account, *fields)
+        keys, old = list_keys(validator), self.validators.get(account)
+        changed = [old is None or key != list_keys(old)[role] for role, key in enumerate(keys)]
+        require(changed[0] or not any(changed), "BAD_ROTATION")
+        require(all(changed[3:]) or not any(changed[3:]), "BAD_ROTATION")
+        for key, is_changed in zip(keys, changed, strict=True):
+            if is_changed:
+                require(key not in self.keys, "KEY_TAKEN")
+                self.keys[key] = KeyRecord(account)
+        require(self.names.setdefault(new.name, account) == account, "NAME_TAKEN")
+        if old is not None and not changed[3]:
+            validator = replace(validator, id=old.id)
+        else:
+            self.validator_ids += 1
+        self.validators[account] = validator
+
+    def slash(
+        self,
+        accusation: Accusation,
+        balances: dict[Address, int],
+        block: BlockPosition,
+        bridge: Mapping[str, StateValue],
+    ) -> int:
+        """Take the offender's stake, reward the accuser and return the amount to burn (K3)."""
+        offence = accusation.offence
+        role, rule = ("consensus", f"X{offence.rule}") if isinstance(offence, ConsensusOffence) else ("l1", "B1")
+        record = self.keys.get(f"key/{role}/{offence.key.hex()}", KeyRecord(b""))
+        require(record.first_epoch <= offence.epoch < record.end_epoch, "NOT_LIABLE")
+        require(not self._is_period_over(record, block, bridge), "NOT_LIABLE")
+        stake = self.stakes[record.account]
+        require(not stake.is_slashed, "SLASHED")
+        amount = stake.bonded + stake.unbonding
+        self.stakes[record.account] = Stake(is_slashed=True)
+        self._rank([])
+        self.slashings.append(encode((record.account, rule, offence.epoch, block.height, amount, accusation.accuser)))
+        balances[accusation.accuser] = balances.get(accusation.accuser, 0) + amount // 20
+        return amount - amount // 20
+
+    def _is_period_over(
+        self, service: Stake | KeyRecord, block: BlockPosition, bridge: Mapping[str, StateValue]
+    ) -> bool:
+        """K4. `bridge` holds the system keys `anchored_epochs` and `bridge_frozen`."""
+        is_anchored = int(bridge.get("anchored_epochs", 0)) >= service.end_epoch
+        return (
+            service.ended_ms > 0
+            and block.time_ms >= service.ended_ms + self._genesis.parameters.unbonding_ms
+            and self.epoch >= service.end_epoch + UNBONDING_EPOCHS
+            and (is_anchored or self._genesis.l1 is None or bool(bridge.get("bridge_frozen")))
+        )
+
+    def elect(self, ending: Committee, sitting: Committee, block: BlockPosition) -> Sequence[Validator]:
+        """Enter the epoch of `sitting`, and return the validators of the one after it (E1, K1)."""
+        self.epoch = sitting.epoch
+        incumbents = [validator.account for validator in sitting.validators]
+        stakes = {account: self.stakes[account].bonded for account in (*self.candidates, *incumbents)}
+        powers = assign_powers(self._genesis, stakes, sitting)
+        self._rank(incumbents)
+        for account in sorted(incumbents, key=lambda each: -self.stakes[each].bonded - self.stakes[each].unbonding):
+            stake = self.stakes[account]
+            if len(powers) < get_min_size(self._genesis) and account not in powers and not stake.is_slashed:
+                powers[account] = 1
+                self.stakes[account] = replace(stake, end_epoch=self.epoch + 2, ended_ms=0)
+        members = [replace(self.validators[account], power=power) for account, power in powers.items()]
+        elected = sorted(members, key=lambda validator: validator.id) or sitting.validators
+        for key in list_signing_keys(elected):
+            first_epoch = self.keys[key].first_epoch if self.keys[key].end_epoch else self.epoch + 1
+            self.keys[key] = KeyRecord(self.keys[key].account, first_epoch, self.epoch + 2)
+        for key in list_signing_keys(ending.validators):
+            if self.keys[key].end_epoch == self.epoch:
+                self.keys[key] = replace(self.keys[key], ended_ms=block.time_ms)
+        return elected
+
+    def release(self, balances: dict[Address, int], block: BlockPosition, bridge: Mapping[str, StateValue]) -> int:
+        """Visit the head of the queue after the election, and return the number of accounts that left it (K4)."""
+        visited, self.queue, released = self.queue[:MAX_VISITS], self.queue[MAX_VISITS:], 0
+        self.queue_head += len(visited)
+        for account in visited:
+            stake = self.stakes[account]
+            if stake.is_slashed or self._is_period_over(stake, block, bridge):
+                balances[account] = balances.get(account, 0) + stake.unbonding
+                self.stakes[account] = Stake(stake.bonded, is_slashed=stake.is_slashed)
+                released += 1
+                continue
+            self.queue.append(account)
+            if stake.ended_ms == 0 and self.epoch >= stake.end_epoch:
+                self.stakes[account] = replace(stake, ended_ms=block.time_ms)
+        return released
+
+
+def _pack(*numbers: int) -> bytes:
+    return b"".join(number.to_bytes(8) for number in numbers)
