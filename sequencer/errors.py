@@ -46,6 +46,10 @@ class VerificationError(SequencerError):
 class UnknownEpochError(VerificationError):
     """An object names an epoch whose committee is not known, so it cannot be verified."""
 
+    def __init__(self, message: str, epoch: int) -> None:
+        super().__init__(message, check="epoch")
+        self.epoch = epoch
+
 
 class StoreError(SequencerError):
     """A disk operation failed or stored data is corrupt. Messages that depend on that data must not be sent."""

@@ -1,4 +1,4 @@
-"""Hide the user's keys, and make skipped tests fail in CI, where every optional tool must be installed."""
+"""Hide the user's keys and trusted state, and make skipped tests fail in CI, where all tools must be installed."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _empty_keyring(tmp_path_factory: pytest.TempPathFactory) -> None:
+def _empty_keyring_and_state(tmp_path_factory: pytest.TempPathFactory) -> None:
     os.environ["SEQUENCER_KEYRING"] = str(tmp_path_factory.mktemp("keyring"))
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -21,6 +21,7 @@ from sequencer.errors import DecodeError
 
 MAX_ITEMS_PER_CALL = 1_000
 MAX_EVIDENCE_PER_QUERY = 100
+MAX_EPOCH_CHANGES_PER_QUERY = 100
 MAX_WAIT_MS = 9_000
 """The longest wait for finality. It is below the server's request deadline of 10 s."""
 
@@ -144,6 +145,19 @@ class EvidenceParams(StrictStruct, frozen=True):
     limit: Annotated[int, Meta(ge=1, le=MAX_EVIDENCE_PER_QUERY)] | None = None
 
 
+class EpochParams(StrictStruct, frozen=True):
+    """Selects an epoch, by default the current one."""
+
+    epoch: U64 | None = None
+
+
+class EpochChangesParams(StrictStruct, frozen=True):
+    """Selects a page of epoch changes by the first epoch that has ended."""
+
+    start: U64 = field(name="from")
+    limit: Annotated[int, Meta(ge=1, le=MAX_EPOCH_CHANGES_PER_QUERY)] | None = None
+
+
 class SubscribeParams(Struct, frozen=True):
     """Ignored, because the method only points clients to the event stream."""
 
@@ -252,11 +266,13 @@ GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
 GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
     "seq_getProof", cast(Any, ProofParams), results.ProofResponse, _STATE_ERRORS
 )
-"""Returns a proof file that can be verified with only the genesis. `height` defaults to the latest certified one."""
+"""Returns a proof file that can be verified offline. `height` defaults to the latest certified one."""
 STATUS = Method("seq_status", NoParams, results.StatusResponse)
 """Returns the status of the node."""
-VALIDATORS = Method("seq_validators", NoParams, results.ValidatorsResponse)
-"""Returns the validator set from the genesis."""
+VALIDATORS = Method("seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,))
+"""Returns the committee of an epoch, by default the current one. The next epoch's is known too."""
+GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[results.EpochChangeInfo])
+"""Returns the proofs that consecutive epochs have ended, which light clients follow. An empty list marks the end."""
 VOTES = Method("seq_votes", NoParams, list[results.ViewInfo])
 """Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])

@@ -257,6 +257,27 @@ class CommitmentInfo(EncodedObject, frozen=True):
     exec_root: Hex32
 
 
+class MemberInfo(Struct, frozen=True):
+    """A member of a committee."""
+
+    name: str
+    public_key: Hex32
+    power: int
+
+
+class EpochChangeInfo(EncodedObject, frozen=True):
+    """The proof that an epoch has ended."""
+
+    epoch: int
+    height: int
+    """The height of the epoch's closing block."""
+    time_ms: int
+    digest: Hex32
+    """The digest of that block's commitment. With `epoch`, it is a starting point for a light client."""
+    signers: tuple[int, ...]
+    next_validators: tuple[MemberInfo, ...]
+
+
 class CertificateInfo(EncodedObject, frozen=True):
     """A certificate, with its signers as validator indices. Also the payload of the `certificate` event."""
 
@@ -415,6 +436,7 @@ class StatusResponse(Struct, frozen=True):
     """The safety violation that made the node stop signing."""
     halt_reason: str | None
     """The reason why leaders are proposing only empty blocks."""
+    epoch: U64
     view: U64
     height: U64
     """The highest height that is finalized, executed and on disk."""
@@ -455,6 +477,8 @@ class ValidatorInfo(Struct, frozen=True):
     name: str
     public_key: Hex32
     power: int
+    account: Hex32
+    """The account that owns the stake."""
     votes: HostInfo
     data: HostInfo
     open: HostInfo
@@ -475,6 +499,7 @@ class ValidatorsResponse(Struct, frozen=True):
 class ViewInfo(Struct, frozen=True):
     """The indices of the validators from which the node has seen each kind of vote in one view."""
 
+    epoch: int
     view: int
     notarize: tuple[int, ...]
     finalize: tuple[int, ...]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option, Typer
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
+from sequencer.cli.light import Trust
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ def follow(
     start: Annotated[int, Option("--from", metavar="HEIGHT", min=1, help="First height to read.")] = 1,
     until: Annotated[int | None, Option(metavar="HEIGHT", help="Stop after this height.")] = None,
     genesis: Annotated[Path | None, Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.")] = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -74,6 +76,7 @@ def follow(
     """
     import trio
 
+    from sequencer.light import TrustedEpoch
     from sequencer.sdk.client import Client
     from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 
@@ -82,7 +85,9 @@ def follow(
     trusted = None if genesis is None else Genesis.from_bytes(read_file(genesis, MAX_GENESIS_BYTES))
 
     async def run() -> None:
-        async with Client(resolve_url(url), trusted) as client:
+        async with Client(
+            resolve_url(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust)
+        ) as client:
             # This also reports an unreachable node, for which the stream would wait indefinitely.
             await client.fetch_genesis(None if trusted is None else trusted.chain_id)
             async with aclosing(client.follow_data(rollup, start)) as blocks:

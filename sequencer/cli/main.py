@@ -21,6 +21,7 @@ from sequencer.cli import (
     fault,
     init,
     keys,
+    light,
     network,
     proof,
     query,
@@ -44,6 +45,7 @@ app.command()(account.faucet)
 app.command()(proof.receipt)
 app.command()(proof.proof)
 app.command()(proof.verify)
+app.command()(light.light)
 app.command()(workloads.example)
 app.command()(workloads.load)
 app.command()(workloads.bench)

@@ -9,6 +9,7 @@ from typing import Annotated
 from typer import Argument, Exit, Option
 
 from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node, require_known
+from sequencer.cli.light import Trust, TrustedGenesis, follow_node
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.errors import DecodeError
 
@@ -25,15 +26,13 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 """The required and the optional parameters of each kind of proof."""
 
 OutputFile = Annotated[Path, Option(metavar="FILE", help="File to write.")]
-TrustedGenesis = Annotated[
-    Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
-]
 
 
 def receipt(
     bundle_id: BundleId,
     out: OutputFile,
     genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -44,7 +43,9 @@ def receipt(
         raise CommandError(
             f"no receipt is available for {bundle_id} (status: {response['status']})", response["status"]
         )
-    proven, saved = _verify_and_save(response["proof"], {"kind": "outcome", "id": bundle_id}, out, genesis_file, url)
+    proven, saved = _verify_and_save(
+        response["proof"], {"kind": "outcome", "id": bundle_id}, out, genesis_file, trust, url
+    )
     status = "committed" if proven["outcome"] == "COMMIT" else "aborted"
     details = {name: proven[name] for name in ("height", "index", "reason")}
     print_result({"id": proven["id"], "status": status, **details, **saved}, as_json)
@@ -60,6 +61,7 @@ def proof(
     channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,
     height: Annotated[int | None, Option(metavar="N", help="Height. Defaults to the latest certified block.")] = None,
     genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -86,26 +88,25 @@ def proof(
             raise CommandError(f"`proof {kind}` does not accept --{name}")
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     response = call_node(url, "seq_getProof", request)
-    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, url)
+    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
     print_result({"kind": kind, **{name: proven[name] for name in response if name in proven}, **saved}, as_json)
 
 
 def _verify_and_save(
-    hex_proof: str, request: Mapping[str, object], path: Path, genesis_file: Path | None, url: str | None
+    hex_proof: str,
+    request: Mapping[str, object],
+    path: Path,
+    genesis_file: Path | None,
+    trust: str | None,
+    url: str | None,
 ) -> tuple[dict[str, object], dict[str, object]]:
     """Return the proven facts and a description of the file. Nothing is written if verification fails."""
     from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import MAX_FILE_BYTES, read_genesis, verify_response
-    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
 
-    if genesis_file is None:
-        genesis = Genesis.from_bytes(
-            read_hex(call_node(url, "seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
-        )
-    else:
-        genesis = read_genesis(genesis_file)
     data = read_hex(hex_proof, "proof", MAX_FILE_BYTES)
-    proven = verify_response(data, request, genesis)
+    with follow_node(url, genesis_file, trust) as light:
+        proven = verify_response(data, request, light)
     return proven, {"file": str(path), "bytes": path.write_bytes(data)}
 
 
@@ -113,21 +114,35 @@ def verify(
     files: Annotated[list[Path], Argument(metavar="FILE...", help="Receipts, proofs or evidence of misbehaviour.")],
     genesis_file: Annotated[Path, Option("--genesis", metavar="FILE", help="The trusted genesis.")],
     absent: Annotated[str | None, Option(metavar="ID", help="Require list proofs that exclude this id.")] = None,
+    max_age: Annotated[
+        float | None, Option(metavar="SECONDS", min=0, help="Reject the proof of a value that is older than this.")
+    ] = None,
+    epochs: Annotated[
+        Path | None,
+        Option(metavar="DIR", help="Untrusted epoch changes to follow instead, such as epochs/ in a node's home."),
+    ] = None,
+    trust: Trust = None,
+    allow_unbonded: Annotated[
+        bool, Option("--allow-unbonded", help="Accept signers that may have withdrawn their stake, and so could lie.")
+    ] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Verify receipts, proofs and evidence offline.
 
+    A file from epoch 2 or later needs the committee changes that `light`, `receipt` and `proof` save, or --epochs.
+    A state proof shows the value at its height, which need not be the current one.
+
     Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
     """
     from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import read_genesis, verify_path
+    from sequencer.cli.verification import OfflineVerifier, read_genesis, verify_path
 
-    genesis = read_genesis(genesis_file)
+    verifier = OfflineVerifier(read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded)
     try:
         absent_id = None if absent is None else read_hex(absent, "--absent", 32, 32)
     except DecodeError as error:
         raise CommandError(str(error)) from None
-    results = [result for path in files for result in verify_path(path, genesis, absent_id)]
+    results = [result for path in files for result in verify_path(path, verifier, absent_id)]
     rejected = sum(not result["valid"] for result in results)
     for result in results:
         if as_json:

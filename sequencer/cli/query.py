@@ -48,9 +48,15 @@ def describe_rollup(rollup: Mapping[str, Any]) -> str:
     return f"{rollup['kind']}, {progress}{', suspended' if rollup['is_suspended'] else ''}"
 
 
-def validators(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+def validators(
+    epoch: Annotated[
+        int | None, Option(metavar="N", min=0, help="An epoch up to the next. Defaults to the current.")
+    ] = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
     """List the validators with their voting power and addresses."""
-    committee = call_node(url, "seq_validators", {})
+    committee = call_node(url, "seq_validators", {"epoch": epoch})
     if as_json:
         print_json(committee)
         return
@@ -60,7 +66,9 @@ def validators(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
             role: f"{entry[role]['address'] or ''}/p2p/{entry[role]['peer_id']}" for role in ("votes", "data", "open")
         }
         print_result({"power": entry["power"], "public_key": entry["public_key"], **hosts}, indent="  ")
-    print_line(f"Total power {committee['total_power']}, quorum {committee['quorum_power']}")
+    print_line(
+        f"Epoch {committee['epoch']}. Total power {committee['total_power']}, quorum {committee['quorum_power']}"
+    )
 
 
 def reserves(

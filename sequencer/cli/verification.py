@@ -6,6 +6,7 @@ names the kind of proof, followed by the proven facts.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -14,11 +15,16 @@ from sequencer.api.encoding import from_json, parse_json, read_hex
 from sequencer.api.results import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
+from sequencer.cli.light import get_state_directory, list_evidence, open_archive
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import DecodeError, VerificationError
+from sequencer.errors import DecodeError, UnknownEpochError, VerificationError
 from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
+    ForkError,
+    LightClient,
+    TrustedEpoch,
+    TrustExpiredError,
     VerifiedAbsence,
     VerifiedCertificate,
     VerifiedFile,
@@ -29,14 +35,25 @@ from sequencer.light import (
     VerifiedState,
     verify_file,
     verify_not_listed,
+    verify_trusted,
 )
+from sequencer.light.chain import VerifiedBlock
+from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age, format_time
 from sequencer.light.receipts import get_transaction_hashes
+from sequencer.light.trust import is_development_network
+from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.types.attestation import RootAttestation, VerdictAttestation
 from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
-from sequencer.types.primitives import Digest, RollupId, ValidatorIndex
+from sequencer.types.primitives import Digest, Epoch, RollupId
 
 MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096
+_OLD_FILE_REMEDY = "; if you have kept the file since it was recent, pass --allow-unbonded"
+_REMEDIES = {
+    "epoch": "; run `sequencer light`, or pass --epochs",
+    "certificate.unbonded": _OLD_FILE_REMEDY,
+    "trust.expired": _OLD_FILE_REMEDY,
+}
 
 
 def read_genesis(path: Path) -> Genesis:
@@ -47,10 +64,13 @@ def read_genesis(path: Path) -> Genesis:
         raise CommandError(f"{path}: invalid genesis: {error}", "invalid_genesis") from None
 
 
-def verify_response(data: bytes, request: Mapping[str, object], genesis: Genesis) -> dict[str, object]:
+def verify_response(data: bytes, request: Mapping[str, object], light: LightClient) -> dict[str, object]:
     """Return the proven facts, or raise `VerificationError` unless the proof answers this `seq_getProof` request."""
-    proven: dict[str, Any] = _describe(verify_file(data, genesis, verify_ed25519), genesis)
-    expected = _list_expected_facts(request, genesis)
+    proof = verify_trusted(verify_file, data, light, get_time_ms())
+    if isinstance(proof, VerifiedState) and "height" not in request:
+        light.check_current(proof, get_time_ms(), DEFAULT_MAX_AGE_SECONDS)
+    proven: dict[str, Any] = _describe(proof, light)
+    expected = _list_expected_facts(request, light.genesis)
     if proven["proves"] == "absence" and expected.get("rollup") in proven["rollups"]:
         proven |= {"proves": "list", "rollup": expected["rollup"]}
     if expected.get("id") in proven.get("transactions", ()):
@@ -78,7 +98,55 @@ def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[s
     return facts
 
 
-def verify_path(path: Path, genesis: Genesis, absent: Digest | None) -> list[dict[str, object]]:
+class OfflineVerifier:
+    """Verifies files against the user's saved state, or against a directory of untrusted epoch changes."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        epochs: Path | None,
+        trust: str | None,
+        max_age_seconds: float | None,
+        *,
+        allow_unbonded: bool,
+    ) -> None:
+        if epochs is not None and not epochs.is_dir():
+            raise CommandError(f"--epochs {epochs}: not a directory")
+        if epochs is None and trust is not None:
+            raise CommandError("--trust requires --epochs; to update the saved state, pass it to `sequencer light`")
+        saved = get_state_directory(genesis)
+        archive = open_archive(saved) if epochs is None and saved.is_dir() else MemoryArchive(sys.maxsize)
+        start = None if trust is None else TrustedEpoch.parse(trust)
+        self.light = LightClient(genesis, verify_ed25519, start, archive, is_expiring=not allow_unbonded)
+        self._source = None if epochs is None else open_archive(epochs)
+        self._max_age_seconds = max_age_seconds
+        # The saved heights of a development network may be those of another run with the same seed.
+        is_other_run = epochs is None and is_development_network(genesis)
+        self._checker = LightClient(genesis, verify_ed25519) if is_other_run else self.light
+        self._follow(0)
+
+    def verify(self, data: bytes) -> VerifiedFile:
+        """Return the proven facts. Raises like `LightClient.accept`."""
+        try:
+            proof = verify_file(data, self.light.genesis, verify_ed25519, self.light)
+        except UnknownEpochError as error:
+            self._follow(error.epoch)
+            proof = verify_file(data, self.light.genesis, verify_ed25519, self.light)
+        if isinstance(proof, VerifiedBlock):
+            self._checker.accept(proof.certificate, proof.time_ms, get_time_ms())
+        if isinstance(proof, VerifiedState) and self._max_age_seconds is not None:
+            check_age(proof, get_time_ms(), self._max_age_seconds)
+        return proof
+
+    def _follow(self, epoch: Epoch) -> None:
+        while self._source is not None and self.light.is_behind(epoch):
+            if (change := self._source.get(self.light.next_epoch)) is None:
+                message = f"--epochs: the proof that epoch {self.light.next_epoch} has ended is missing or corrupt"
+                raise VerificationError(message, check="epoch_change.missing")
+            self.light.apply(change, get_time_ms())
+
+
+def verify_path(path: Path, verifier: OfflineVerifier, absent: Digest | None) -> list[dict[str, object]]:
     """Return one result for a binary file, or one per entry for JSON evidence.
 
     If `absent` is given, the file must also prove that a rollup's items in a block exclude that id.
@@ -88,7 +156,7 @@ def verify_path(path: Path, genesis: Genesis, absent: Digest | None) -> list[dic
         entries = _read_json_evidence(data) if data.lstrip()[:1] in (b"[", b"{") else {"": data}
     except DecodeError as error:
         return [{"file": str(path), "valid": False, "reason": f"invalid JSON evidence: {error}"}]
-    return [{"file": f"{path}{suffix}", **_verify(entry, genesis, absent)} for suffix, entry in entries.items()]
+    return [{"file": f"{path}{suffix}", **_verify(entry, verifier, absent)} for suffix, entry in entries.items()]
 
 
 def _read_json_evidence(data: bytes) -> dict[str, bytes]:
@@ -106,26 +174,31 @@ def _read_json_evidence(data: bytes) -> dict[str, bytes]:
     return {f"[{index}]": from_json(entry, EncodedObject, f"file[{index}]").bytes for index, entry in enumerate(value)}
 
 
-def _verify(data: bytes, genesis: Genesis, absent: Digest | None) -> dict[str, object]:
+def _verify(data: bytes, verifier: OfflineVerifier, absent: Digest | None) -> dict[str, object]:
     try:
-        proof = verify_file(data, genesis, verify_ed25519)
+        proof = verifier.verify(data)
         if absent is not None and not isinstance(proof, VerifiedAbsence):
             if not isinstance(proof, VerifiedList):
                 return {"valid": False, "reason": "--absent requires a list proof"}
             verify_not_listed(proof, absent)
-    except VerificationError as error:
-        return {"valid": False, "reason": str(error)}
-    return {"valid": True, **_describe(proof, genesis)}
+    except ForkError as error:
+        return {"valid": False, "reason": str(error), "evidence": list_evidence(error)}
+    except (VerificationError, TrustExpiredError) as error:
+        return {"valid": False, "reason": str(error) + _REMEDIES.get(error.check, "")}
+    return {"valid": True, **_describe(proof, verifier.light)}
 
 
-def _describe(proof: VerifiedFile, genesis: Genesis) -> dict[str, object]:
+def _describe(proof: VerifiedFile, light: LightClient) -> dict[str, object]:
+    genesis = light.genesis
     if isinstance(proof, EvidenceSummary):
         return {"proves": "evidence", **_describe_evidence(proof)}
     if isinstance(proof, VerifiedCertificate):
         return {"proves": "certificate", **_describe_certificate(proof, genesis)}
+    committee = light.get_committee(proof.certificate.epoch)
     certified = {
+        "epoch": committee.epoch,
         "certified_height": proof.certified_height,
-        "signers": _validator_names(proof.signers, genesis),
+        "signers": [committee.validators[index].name for index in proof.signers],
     }
     if isinstance(proof, VerifiedReceipt):
         return {"proves": "outcome", **_describe_receipt(proof, genesis), **certified}
@@ -186,6 +259,7 @@ def _describe_state(proof: VerifiedState, genesis: Genesis) -> dict[str, object]
         "key": proof.key,
         "value": f"0x{proof.value.hex()}" if isinstance(proof.value, bytes) else proof.value and str(proof.value),
         "height": proof.height,
+        "as_of": format_time(proof.time_ms),
         "resolved_height": proof.resolved_height,
     }
 
@@ -245,7 +319,3 @@ def _rollup_name(namespace: RollupId, genesis: Genesis) -> str:
 
 def _rollup_names(namespaces: Sequence[RollupId], genesis: Genesis) -> list[str]:
     return [_rollup_name(namespace, genesis) for namespace in namespaces]
-
-
-def _validator_names(signers: Sequence[ValidatorIndex], genesis: Genesis) -> list[str]:
-    return [genesis.validators[index].name for index in signers]

@@ -26,13 +26,11 @@ from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
 from sequencer.node.key_sets import KeySet
 from sequencer.plugins import load_vm
-from sequencer.types.genesis import ANVIL_VM, Genesis, GenesisValidator, Rollup, RollupKind
+from sequencer.types.genesis import ANVIL_VM, DEVELOPMENT_TIME_MS, Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address
 
 MAX_LOCAL_VALIDATORS = 32
-SEEDED_GENESIS_TIME_MS = 1_767_225_600_000
-"""2026-01-01 00:00 UTC."""
 CLIENT_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 DEFAULT_TIMING_VALIDATORS = 4
@@ -102,7 +100,7 @@ def generate_network(
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
     genesis = Genesis(
         name=config.name,
-        time_ms=SEEDED_GENESIS_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
+        time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(map(_make_validator, names, keys, owners)),
         rollups=_make_rollups(config, accounts, funded, executors),

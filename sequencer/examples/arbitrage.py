@@ -146,7 +146,7 @@ class Arbitrage:
         outcome = await self.evm.wait(item)
         # Verification needs only the proof and the genesis, and raises an error if it fails.
         proof = await self.evm.fetch_proof(item)
-        receipt = verify_proof(proof, self.session.client.genesis, item.hashes)
+        receipt = verify_proof(proof, self.session.client.light, item.hashes)
         self.session.log(f"  {name}: {receipt.status.name} {outcome.error or ''}".rstrip())
         self.session.log(f"    0x{item.id.hex()}, proof of {len(proof):,} bytes verified offline")
         return outcome

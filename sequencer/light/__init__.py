@@ -1,7 +1,10 @@
-"""Offline verification of proof files, used by the SDK and `sequencer verify`. It trusts only the genesis.
+"""Offline verification of proof files, used by the SDK and `sequencer verify`.
 
 Each `verify_*` function returns the facts that a file proves or raises `VerificationError`. The caller must still
 compare those facts with its question, for example the proven bundle id with the id of its own bundle.
+
+The genesis defines the committees of epochs 0 and 1. For later ones, pass a `LightClient` as `committees`, or call
+`verify_trusted`, which also applies the trusting period.
 
     receipts       The position and outcome of an item.
     lists          All items of a rollup in a block, or their absence.
@@ -9,22 +12,29 @@ compare those facts with its question, for example the proven bundle id with the
     state          The value of a state key, or a message in a rollup's outbox.
     certificates   An attestation by the executors of an external rollup.
     evidence       A validator's misbehaviour.
+    client         The light client, which follows committee changes.
+    trust          Its starting point and the trusting period.
+    follower       The committees that a node knows.
     chain          The steps that these verifiers share.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light.certificates import VerifiedCertificate, verify_certificate
+from sequencer.light.chain import VerifiedBlock
+from sequencer.light.client import ForkError, LightClient, TrustExpiredError
 from sequencer.light.evidence import EvidenceSummary, describe_evidence, verify_evidence
 from sequencer.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
 from sequencer.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
 from sequencer.light.state import VerifiedMessage, VerifiedState, verify_message, verify_state_proof
+from sequencer.light.trust import TrustedEpoch
 from sequencer.state.state_proof import STATE_PROOF_FORMAT
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.evidence import EVIDENCE_FORMAT
 from sequencer.types.genesis import Genesis
 from sequencer.types.proofs import (
@@ -38,6 +48,11 @@ from sequencer.types.proofs import (
 
 __all__ = [
     "EvidenceSummary",
+    "FileVerifier",
+    "ForkError",
+    "LightClient",
+    "TrustExpiredError",
+    "TrustedEpoch",
     "VerifiedAbsence",
     "VerifiedCertificate",
     "VerifiedFile",
@@ -57,6 +72,7 @@ __all__ = [
     "verify_not_listed",
     "verify_receipt",
     "verify_state_proof",
+    "verify_trusted",
 ]
 
 VerifiedFile: TypeAlias = (
@@ -70,22 +86,35 @@ VerifiedFile: TypeAlias = (
     | EvidenceSummary
 )
 
-_VERIFIERS: dict[str, Callable[[bytes, Genesis, Verifier], VerifiedFile]] = {
+_Verified = TypeVar("_Verified", bound=VerifiedFile)
+FileVerifier: TypeAlias = Callable[[bytes, Genesis, Verifier, CommitteeSource | None], _Verified]
+
+_VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     RECEIPT_FORMAT: verify_receipt,
     INCLUSION_FORMAT: verify_inclusion,
     LIST_FORMAT: verify_list,
     ABSENCE_FORMAT: verify_absence,
     STATE_PROOF_FORMAT: verify_state_proof,
     MESSAGE_FORMAT: verify_message,
-    CERTIFICATE_FORMAT: verify_certificate,
+    CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),
     EVIDENCE_FORMAT: verify_evidence,
 }
 
 
-def verify_file(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedFile:
+def verify_file(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedFile:
     """Verify a file of any supported format, or raise `VerificationError`."""
     for file_format, verify in _VERIFIERS.items():
         # The format string follows a one-byte array header and a one-byte string header.
         if data[2 : 2 + len(file_format)] == file_format.encode():
-            return verify(data, genesis, verifier)
+            return verify(data, genesis, verifier, committees)
     raise VerificationError(f"file: unknown format, expected one of {', '.join(_VERIFIERS)}", check="format")
+
+
+def verify_trusted(verify: FileVerifier[_Verified], data: bytes, light: LightClient, now_ms: int) -> _Verified:
+    """Call a `verify_*` function, and check that the signers can be trusted. Raises like `LightClient.accept`."""
+    proven = verify(data, light.genesis, light.verifier, light)
+    if isinstance(proven, VerifiedBlock):
+        light.accept(proven.certificate, proven.time_ms, now_ms)
+    return proven

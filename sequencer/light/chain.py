@@ -12,7 +12,8 @@ from typing import TypeVar
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, VerificationError
-from sequencer.types.commitment import CertifiedChain, Commitment
+from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Height, ValidatorIndex
 
@@ -25,15 +26,23 @@ class VerifiedBlock:
 
     height: Height
     time_ms: int
-    certified_height: Height
-    """The height of the signed commitment, which is `height` or later."""
-    signers: tuple[ValidatorIndex, ...]
+    certificate: CommitmentCertificate
+
+    @property
+    def certified_height(self) -> Height:
+        """The height of the signed commitment, which is `height` or later."""
+        return self.certificate.height
+
+    @property
+    def signers(self) -> tuple[ValidatorIndex, ...]:
+        """Indices in the committee of the certificate's epoch."""
+        return self.certificate.signers
 
 
-def describe_block(chain: CertifiedChain) -> tuple[Height, int, Height, tuple[ValidatorIndex, ...]]:
+def describe_block(chain: CertifiedChain) -> tuple[Height, int, CommitmentCertificate]:
     """Return the fields of `VerifiedBlock` for a verified chain."""
     first = chain.commitments[0]
-    return first.height, first.time_ms, chain.certificate.height, chain.certificate.signers
+    return first.height, first.time_ms, chain.certificate
 
 
 def decode_file(decode: Callable[[bytes], _T], data: bytes) -> _T:
@@ -44,9 +53,11 @@ def decode_file(decode: Callable[[bytes], _T], data: bytes) -> _T:
         raise VerificationError(f"decode: {error}", check=error.path) from None
 
 
-def verify_chain(chain: CertifiedChain, genesis: Genesis, verifier: Verifier) -> Commitment:
+def verify_chain(
+    chain: CertifiedChain, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> Commitment:
     """Return the chain's first commitment, or raise `VerificationError` if this network has not certified it."""
-    chain.verify(genesis.chain_id, genesis.get_committee(chain.certificate.epoch), verifier)
+    chain.verify(genesis.chain_id, (committees or genesis).get_committee(chain.certificate.epoch), verifier)
     return chain.commitments[0]
 
 

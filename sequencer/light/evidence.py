@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.light.chain import decode_file
+from sequencer.types.committee import Committee, CommitteeSource
 from sequencer.types.evidence import (
     Equivocation,
     Evidence,
@@ -31,7 +32,7 @@ class EvidenceSummary:
     signer: ValidatorIndex
     """The faulty validator."""
     name: str
-    """Its name in the genesis."""
+    """Its name in the committee of that epoch."""
     epoch: Epoch
     number_kind: str
     """Whether `number` is a "view", a lane "position" or a "height"."""
@@ -50,22 +51,24 @@ _OFFENCES = {
 }
 
 
-def verify_evidence(data: bytes, genesis: Genesis, verifier: Verifier) -> EvidenceSummary:
+def verify_evidence(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> EvidenceSummary:
     """Verify an evidence file, or raise `VerificationError`."""
     evidence = decode_file(decode_evidence, data)
-    evidence.verify(genesis, verifier)
-    return describe_evidence(evidence, genesis)
+    evidence.verify(genesis, verifier, committees)
+    return describe_evidence(evidence, (committees or genesis).get_committee(evidence.epoch))
 
 
-def describe_evidence(evidence: Evidence, genesis: Genesis) -> EvidenceSummary:
-    """Summarize evidence without verifying it. Its signer must be a validator in the genesis."""
+def describe_evidence(evidence: Evidence, committee: Committee) -> EvidenceSummary:
+    """Summarize evidence without verifying it. Its signer must be in `committee`."""
     number_kind, offence = _describe_offence(evidence)
     return EvidenceSummary(
         compute_evidence_id(evidence),
         evidence.kind.rule,
         offence,
         evidence.signer,
-        genesis.validators[evidence.signer].name,
+        committee.validators[evidence.signer].name,
         evidence.epoch,
         number_kind,
         evidence.number,

@@ -50,7 +50,7 @@ class CommitteeFollower:
         committee = self._committees.get(epoch) if epoch else self._genesis.committee
         if committee is None:
             message = f"epoch: no committee is known for epoch {epoch}; the newest known epoch is {self.epoch}"
-            raise UnknownEpochError(message, check="epoch")
+            raise UnknownEpochError(message, epoch)
         return committee
 
     def get_change(self, epoch: Epoch) -> EpochChange | None:

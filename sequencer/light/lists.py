@@ -14,6 +14,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.types.commitment import Commitment
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.genesis import Genesis
 from sequencer.types.leaves import decode_envelope_leaf, decode_leg_leaf
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
@@ -38,10 +39,12 @@ class VerifiedAbsence(VerifiedBlock):
     """In ascending order. Namespace 0 is included if the whole block is empty."""
 
 
-def verify_list(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedList:
+def verify_list(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedList:
     """Verify a list proof file, or raise `VerificationError`."""
     proof = decode_file(ListProof.from_bytes, data)
-    commitment = verify_chain(proof.chain, genesis, verifier)
+    commitment = verify_chain(proof.chain, genesis, verifier, committees)
     if proof.compute_batch_root() != commitment.batch_root:
         raise root_mismatch("list", "batch", commitment)
     if proof.namespace == SYSTEM_NAMESPACE:
@@ -58,10 +61,12 @@ def verify_not_listed(listed: VerifiedList, item_id: Digest) -> None:
         raise VerificationError(f"absent: 0x{item_id.hex()} is listed at {position}", check="absent")
 
 
-def verify_absence(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedAbsence:
+def verify_absence(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedAbsence:
     """Verify an absence proof file, or raise `VerificationError`."""
     proof = decode_file(AbsenceProof.from_bytes, data)
-    commitment = verify_chain(proof.chain, genesis, verifier)
+    commitment = verify_chain(proof.chain, genesis, verifier, committees)
     before, after = proof.before, proof.after
     for name, entry in (("before", before), ("after", after)):
         if entry is not None and entry.compute_batch_root() != commitment.batch_root:

@@ -12,6 +12,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.errors import VerificationError
 from sequencer.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.types.commitment import Commitment
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import KINDS_WITH_LEGS
 from sequencer.types.leaves import encode_envelope_leaf, encode_leg_leaf
@@ -56,10 +57,12 @@ class VerifiedReceipt(VerifiedBlock):
     """For Ethereum transactions, their hashes."""
 
 
-def verify_inclusion(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedInclusion:
+def verify_inclusion(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedInclusion:
     """Verify an inclusion proof file, or raise `VerificationError`."""
     proof = decode_file(InclusionProof.from_bytes, data)
-    _verify_positions(proof, proof.item_id, verify_chain(proof.chain, genesis, verifier))
+    _verify_positions(proof, proof.item_id, verify_chain(proof.chain, genesis, verifier, committees))
     return VerifiedInclusion(
         *describe_block(proof.chain),
         kind=proof.kind,
@@ -71,10 +74,12 @@ def verify_inclusion(data: bytes, genesis: Genesis, verifier: Verifier) -> Verif
     )
 
 
-def verify_receipt(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedReceipt:
+def verify_receipt(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedReceipt:
     """Verify a receipt file, or raise `VerificationError`."""
     receipt = decode_file(Receipt.from_bytes, data)
-    ordered = verify_chain(receipt.chain, genesis, verifier)
+    ordered = verify_chain(receipt.chain, genesis, verifier, committees)
     decided = receipt.chain.commitments[receipt.decided_after]
     if receipt.outcome_path.compute_root(receipt.outcome.to_bytes()) != decided.outcome_root:
         raise root_mismatch("outcome", "outcome", decided)

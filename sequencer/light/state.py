@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from sequencer.crypto.signatures import Verifier
 from sequencer.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
 from sequencer.state.state_proof import StateProof
+from sequencer.types.committee import CommitteeSource
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Height, RollupId, StateValue
@@ -39,19 +40,23 @@ class VerifiedMessage(VerifiedBlock):
     """The outbox reflects all of the source's items up to this height."""
 
 
-def verify_state_proof(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedState:
+def verify_state_proof(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedState:
     """Verify a state proof file, or raise `VerificationError`."""
     file = decode_file(StateProof.from_bytes, data)
-    commitment, proof = verify_chain(file.chain, genesis, verifier), file.key_proof
+    commitment, proof = verify_chain(file.chain, genesis, verifier, committees), file.key_proof
     if proof.compute_exec_root() != commitment.exec_root:
         raise root_mismatch("state", "exec", commitment)
     return VerifiedState(*describe_block(file.chain), proof.namespace, proof.key, proof.value, proof.resolved_height)
 
 
-def verify_message(data: bytes, genesis: Genesis, verifier: Verifier) -> VerifiedMessage:
+def verify_message(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedMessage:
     """Verify a message proof file, or raise `VerificationError`."""
     proof = decode_file(MessageProof.from_bytes, data)
-    commitment = verify_chain(proof.chain, genesis, verifier)
+    commitment = verify_chain(proof.chain, genesis, verifier, committees)
     if proof.compute_exec_root() != commitment.exec_root:
         raise root_mismatch("message", "exec", commitment)
     return VerifiedMessage(*describe_block(proof.chain), proof.message, proof.resolved_height)

@@ -13,7 +13,7 @@ from typing import Any, TypeVar, cast
 
 from sequencer.rpc.backend import UnavailableError
 
-OPEN_DURING_ALARM = frozenset({"get_status", "get_evidence", "list_votes", "get_dev_accounts"})
+OPEN_DURING_ALARM = frozenset({"get_status", "get_evidence", "get_committee", "list_votes", "get_dev_accounts"})
 """The methods that do not return results of execution. Operators need them to diagnose the alarm."""
 _Backend = TypeVar("_Backend")
 

@@ -28,7 +28,7 @@ from sequencer.api.results import (
 from sequencer.codec import U64_MAX
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError
+from sequencer.errors import LocalError, UnknownEpochError
 from sequencer.execution.atomicity.dry_run import dry_run_item
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.bundle_trace import add_in_memory_details, is_admitted, read_bundle_trace
@@ -62,12 +62,13 @@ if TYPE_CHECKING:
     from sequencer.replica.replica import Replica
     from sequencer.store.block_reader import BlockReader, TransactionRow
     from sequencer.types.commitment import CommitmentCertificate
-    from sequencer.types.committee import Validator
+    from sequencer.types.committee import Committee, Validator
     from sequencer.types.cross_rollup import MessageDelivery
+    from sequencer.types.epoch_change import EpochChange
     from sequencer.types.evidence import Evidence
     from sequencer.types.executed import ExecutedBlock
     from sequencer.types.genesis import Genesis
-    from sequencer.types.primitives import Address, Digest, Height, RollupId
+    from sequencer.types.primitives import Address, Digest, Epoch, Height, RollupId
 
 READ_THREADS = 2
 """Worker threads that read the store for clients."""
@@ -156,6 +157,7 @@ class NodeBackend:
             clock_skew_ms=None if statistics.clock_skew_ms is None else str(statistics.clock_skew_ms),
             observer_reason=statistics.observer_reason,
             alarm=statistics.alarm or (statistics.executor.dispute if statistics.executor else None),
+            epoch=statistics.epoch,
             view=statistics.view,
             height=height,
             commitment=self._publisher.commitment if height and statistics.alarm is None else None,
@@ -313,6 +315,19 @@ class NodeBackend:
             return read(*arguments)
         except LocalError as error:
             raise HeightNotRetainedError(str(error)) from None
+
+    async def get_committee(self, epoch: Epoch | None) -> Committee:
+        current = self._replica.committee
+        if epoch is None or epoch == current.epoch:
+            return current
+        if epoch == 0 or epoch >= current.epoch - 1:
+            return self._replica.engine.committees.get_committee(epoch)
+        if (change := await self._read(self._reader.epoch_changes.get, epoch - 1)) is None:
+            raise UnknownEpochError(f"epoch: this node lacks the proof that names the committee of {epoch}", epoch)
+        return change.get_next_committee()
+
+    async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        return await self._read(self._reader.epoch_changes.get_range, first, count, max_bytes)
 
     def list_votes(self) -> list[ViewVotes]:
         return self._replica.list_votes()

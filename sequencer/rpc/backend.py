@@ -23,13 +23,15 @@ from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.commitment import CommitmentCertificate
+from sequencer.types.committee import Committee
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.effects import SubmissionResult
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, Rollup
 from sequencer.types.outcome import ItemResult
-from sequencer.types.primitives import Address, Digest, Height, RollupId
+from sequencer.types.primitives import Address, Digest, Epoch, Height, RollupId
 
 
 class UnavailableError(LocalError):
@@ -156,6 +158,12 @@ class RpcBackend(Protocol):
     async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes: ...
 
     async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
+
+    async def get_committee(self, epoch: Epoch | None) -> Committee:
+        """Return the committee of an epoch up to the next one, by default the current, or raise `UnknownEpochError`."""
+
+    async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        """Return up to `count` consecutive proofs of epoch changes. All but the first must fit in `max_bytes`."""
 
     def list_votes(self) -> list[ViewVotes]:
         """Return who voted in the latest views, up to the current one."""

@@ -1,4 +1,4 @@
-"""The Python client for the JSON-RPC API. It verifies outcomes against the genesis.
+"""The Python client for the JSON-RPC API. It verifies outcomes with a light client.
 
 `Client` runs on asyncio and on trio. `SyncClient` has the same methods for code without an event loop.
 
@@ -10,6 +10,7 @@ Example:
         receipt = await client.transact(builder, alice)
 """
 
+from sequencer.light import ForkError, TrustedEpoch, TrustExpiredError
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     Account,
@@ -32,9 +33,12 @@ __all__ = [
     "Client",
     "Completion",
     "Fate",
+    "ForkError",
     "Registration",
     "Sender",
     "SyncClient",
+    "TrustExpiredError",
+    "TrustedEpoch",
     "conditional",
     "declare_access",
     "make_registration",

@@ -9,6 +9,7 @@ import anyio
 
 from sequencer.api.stream import BLOCKS_PATH, BlockMessage
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.sdk.epoch_sync import sync_epochs
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import Backoff, Connection, Endpoint
@@ -46,7 +47,7 @@ async def follow_blocks(
                 lag = _Lag()
                 while lag.seconds < failover_seconds:
                     waiting_since = anyio.current_time()
-                    blocks = await _receive_final(connection, verifier, stall_seconds)
+                    blocks = await _receive_final(endpoint, connection, verifier, stall_seconds)
                     lag.update(anyio.current_time() - waiting_since, blocks[-1].time_ms)
                     for block in blocks:
                         yield block
@@ -68,8 +69,12 @@ async def follow_blocks(
         await anyio.sleep(backoff.next_delay())
 
 
-async def _receive_final(connection: Connection, verifier: FinalityVerifier, seconds: float) -> tuple[FinalBlock, ...]:
+async def _receive_final(
+    endpoint: Endpoint, connection: Connection, verifier: FinalityVerifier, seconds: float
+) -> tuple[FinalBlock, ...]:
     with anyio.fail_after(seconds):
-        while not (final := verifier.add(await connection.receive(BlockMessage))):
-            pass
-        return final
+        while True:
+            message = await connection.receive(BlockMessage)
+            await sync_epochs(verifier.light, endpoint, message.commitment.epoch)
+            if final := verifier.add(message):
+                return final

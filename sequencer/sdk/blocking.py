@@ -155,6 +155,8 @@ class SyncClient(BlockingProxy[Client]):
 
     # Type checkers derive these signatures from `Client`, which they cannot do for `__getattr__`.
     fetch_genesis = _blocking(Client.fetch_genesis)
+    sync_epochs = _blocking(Client.sync_epochs)
+    verify_receipt = _blocking(Client.verify_receipt)
     call = _blocking(Client.call)
     request = _blocking(Client.request)
     get_status = _blocking(Client.get_status)

@@ -1,15 +1,16 @@
 """The high-level client, which adds failover, resending and proof verification to JSON-RPC calls.
 
 A transaction is final once a quorum of validators has signed a commitment to its outcome. The methods that wait for
-finality check those signatures against the genesis, so a faulty node cannot forge an outcome. Methods that return a
-`*Response` struct pass on the node's report unverified.
+finality check those signatures with a light client, so a faulty node cannot forge an outcome. They can therefore also
+raise `TrustExpiredError` and `ForkError`. Methods that return a `*Response` struct pass on the node's report
+unverified.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 import anyio
@@ -34,6 +35,9 @@ from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
+    FileVerifier,
+    LightClient,
+    TrustedEpoch,
     VerifiedAbsence,
     VerifiedCertificate,
     VerifiedFile,
@@ -47,10 +51,13 @@ from sequencer.light import (
     verify_file,
     verify_receipt,
     verify_state_proof,
+    verify_trusted,
 )
+from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS
 from sequencer.light.receipts import get_transaction_hashes
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
 from sequencer.sdk.errors import DEADLINE, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
@@ -66,6 +73,7 @@ POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
 LOSS_EVIDENCE_BLOCKS = 2
 """How many further blocks must be certified without an overdue transaction before it is resent."""
+_Verified = TypeVar("_Verified", bound=VerifiedFile)
 _STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
 
 
@@ -77,6 +85,8 @@ class Client(RpcCaller):
         urls: str | Sequence[str],
         genesis: Genesis | None = None,
         *,
+        trust: TrustedEpoch | None = None,
+        max_age_seconds: float = DEFAULT_MAX_AGE_SECONDS,
         failover_seconds: float = DEFAULT_FAILOVER_SECONDS,
         max_response_bytes: int = MAX_RESPONSE_BYTES,
     ) -> None:
@@ -85,6 +95,8 @@ class Client(RpcCaller):
         Args:
             urls: The RPC URLs, in order of preference.
             genesis: The trust root for proofs. If it is omitted, call `fetch_genesis` before verifying anything.
+            trust: A recent starting point, which is needed once the genesis is older than the trusting period (E9).
+            max_age_seconds: How old a proof of the current state may be.
             failover_seconds: How long to wait for finality on one node before trying the next.
             max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
@@ -93,7 +105,9 @@ class Client(RpcCaller):
         if not self.endpoints:
             raise LocalError("a client needs at least one URL")
         self._current = 0
-        self._genesis = genesis
+        self.max_age_seconds = max_age_seconds
+        self._trust = trust
+        self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
         self._channel_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
 
     async def aclose(self) -> None:
@@ -109,12 +123,19 @@ class Client(RpcCaller):
     @property
     def genesis(self) -> Genesis:
         """The genesis that proofs are verified against. Raises `LocalError` if it is not set."""
-        if self._genesis is None:
+        return self.light.genesis
+
+    @property
+    def light(self) -> LightClient:
+        """The light client, which knows the committees. Raises `LocalError` if there is no genesis."""
+        if self._light is None:
             raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(chain_id)")
-        return self._genesis
+        return self._light
 
     async def fetch_genesis(self, chain_id: Digest | None = None) -> Genesis:
-        """Download the genesis and use it from now on. Without `chain_id`, this trusts the node.
+        """Download the genesis and use it from now on.
+
+        Without `chain_id` and `trust`, the client trusts the node's history, and the trusting period does not apply.
 
         Raises:
             VerificationError: The genesis does not hash to `chain_id`.
@@ -124,8 +145,19 @@ class Client(RpcCaller):
             raise VerificationError(
                 f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}", check="genesis.chain_id"
             )
-        self._genesis = genesis
+        is_expiring = chain_id is not None or self._trust is not None
+        self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
         return genesis
+
+    async def sync_epochs(self) -> TrustedEpoch | None:
+        """Follow all committee changes that the node knows, and return the newest as a later client's `trust`."""
+        await sync_epochs(self.light, self)
+        newest = self.light.archive.get(self.light.archive.end - 1)
+        return None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
+
+    async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified:
+        """Verify a file with a function of `sequencer.light`, after fetching any committee changes that it needs."""
+        return await verify_with_sync(self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms()))
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
@@ -175,9 +207,9 @@ class Client(RpcCaller):
         """Return a transaction's receipt, unverified. Pass its `proof` to `verify_receipt`."""
         return await self.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
 
-    def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
+    async def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt:
         """Verify that `proof` is a valid receipt for this bundle, or raise `VerificationError`."""
-        receipt = verify_receipt(proof, self.genesis, verify_ed25519)
+        receipt = await self.verify(verify_receipt, proof)
         if bundle_id not in (receipt.bundle_id, *get_transaction_hashes(receipt, self.genesis)):
             raise VerificationError(
                 f"receipt: is for bundle {receipt.bundle_id.hex()}, not {bundle_id.hex()}", check="receipt.bundle_id"
@@ -189,23 +221,26 @@ class Client(RpcCaller):
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
         if not isinstance(request, methods.ValueProofParams):
             raise DecodeError("$.kind", "must be state, sequence or fee_balance; use get_proof_file for other kinds")
-        state = verify_state_proof((await self.request(methods.GET_PROOF, request)).proof, self.genesis, verify_ed25519)
-        _check_matches_request(state, request, self.genesis)
-        return state
+        return await self._fetch_proof(verify_state_proof, request)
 
     async def get_proof_file(self, /, kind: str, **parameters: object) -> VerifiedFile:
         """Fetch a proof with `seq_getProof`, verify it, and check that it matches the request.
 
-        A proof cannot show that it is the latest. Without a `height` parameter the node may choose any certified
-        height, and a verdict may have been superseded.
+        A proof cannot show that it is the latest. Without a `height` parameter a value can be up to
+        `max_age_seconds` old (E11), and a verdict may have been superseded.
 
         Raises:
             DecodeError: A parameter or the response is malformed.
             VerificationError: The proof is invalid or proves something else.
         """
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
-        proven = verify_file((await self.request(methods.GET_PROOF, request)).proof, self.genesis, verify_ed25519)
+        return await self._fetch_proof(verify_file, request)
+
+    async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
+        proven = await self.verify(verify, (await self.request(methods.GET_PROOF, request)).proof)
         _check_matches_request(proven, request, self.genesis)
+        if isinstance(proven, VerifiedState) and getattr(request, "height", None) is None:
+            self.light.check_current(proven, get_time_ms(), self.max_age_seconds)
         return proven
 
     async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary | VerifiedCertificate, ...]:
@@ -219,12 +254,13 @@ class Client(RpcCaller):
         page = (await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start)))[
             : methods.MAX_EVIDENCE_PER_QUERY
         ]
-        return tuple(
-            (verify_certificate if evidence.executors else verify_evidence)(
-                evidence.bytes, self.genesis, verify_ed25519
-            )
+        found = [
+            verify_certificate(evidence.bytes, self.genesis, verify_ed25519)
+            if evidence.executors
+            else await self.verify(verify_evidence, evidence.bytes)
             for evidence in page
-        )
+        ]
+        return tuple(found)
 
     async def pay(self, payer: Account, to: Address, amount: int, *, channel: int = 0) -> VerifiedReceipt:
         """Transfer fee balance with `transact` (A27)."""
@@ -306,7 +342,7 @@ class Client(RpcCaller):
             try:
                 receipt = await self.get_receipt(bundle_id)
                 if receipt.proof is not None:
-                    return self.verify_receipt(receipt.proof, bundle_id)
+                    return await self.verify_receipt(receipt.proof, bundle_id)
                 if receipt.status in DROPPED_STATUSES and not await self._switch_to_holder(bundle_id):
                     raise DroppedError(bundle_id, receipt.status, receipt.reason)
             except (VerificationError, DecodeError, UnreachableError, ResponseError):
@@ -337,7 +373,7 @@ class Client(RpcCaller):
             ResponseError: The reachable nodes have pruned the next block (see `data["oldest_height"]`).
             VerificationError, DecodeError: The reachable nodes sent invalid data.
         """
-        verifier = FinalityVerifier(self.genesis, verify_ed25519, max(start, 1), namespace or SYSTEM_NAMESPACE)
+        verifier = FinalityVerifier(self.light, max(start, 1), namespace or SYSTEM_NAMESPACE)
         endpoints = self.endpoints[self._current :] + self.endpoints[: self._current]
         return follow_blocks(endpoints, verifier, self.failover_seconds)
 
@@ -402,6 +438,7 @@ class _Submission:
 
     async def start(self) -> None:
         """Hand the transaction to its first node, or raise `RejectedError`."""
+        self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
         with anyio.CancelScope(deadline=self._deadline):
             await self.submit()
         if not self.is_exposed:
@@ -497,7 +534,7 @@ class _Submission:
             try:
                 receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
                 if receipt.proof is not None:
-                    return self._client.verify_receipt(receipt.proof, bundle_id)
+                    return await self._client.verify_receipt(receipt.proof, bundle_id)
                 if receipt.status in DROPPED_STATUSES:
                     self._on_dropped(receipt.status, receipt.reason)
                     await anyio.sleep(self._backoff.next_delay())

@@ -28,15 +28,15 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
 from sequencer.api.results import DROPPED_STATUSES
 from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
-from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.ethereum.binding import MARKER_GAS, add_marker, compute_binding
 from sequencer.ethereum.block import BASE_FEE
 from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
-from sequencer.light import VerifiedReceipt, verify_receipt
+from sequencer.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
     ClientError,
     DroppedError,
@@ -429,7 +429,7 @@ class EvmClient(AsyncResource):
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:
             raise NotFinalError(item.id, "has no proof yet; wait for its outcome first")
-        verify_proof(proof, self.client.genesis, item.hashes)
+        _check_covers(await self.client.verify(verify_receipt, proof), item.hashes)
         return proof
 
     def _make_call_object(self, call: Call) -> Mapping[str, object]:
@@ -488,13 +488,15 @@ def bind_and_sign(
     return SignedItem(signed, valid_until, conditions)
 
 
-def verify_proof(proof: bytes, genesis: Genesis, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
+def verify_proof(proof: bytes, light: LightClient, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
     """Verify offline that a receipt file proves the outcome of exactly these transactions, in this order.
+
+    `light` must know the committee that signed, as `Client.light` does after `fetch_proof` or `sync_epochs`.
 
     Raises:
         VerificationError: The proof is invalid or covers other transactions.
     """
-    receipt = verify_receipt(proof, genesis, verify_ed25519)
+    receipt = verify_trusted(verify_receipt, proof, light, get_time_ms())
     _check_covers(receipt, transaction_hashes)
     return receipt
 

@@ -16,11 +16,11 @@ import msgspec
 from sequencer.api.stream import BlockMessage
 from sequencer.codec import U64, decode, encode
 from sequencer.crypto.merkle import compute_root
-from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.light.client import LightClient
 from sequencer.light.data import Publication, verify_data
+from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.genesis import Genesis
 from sequencer.types.item import ItemKind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
@@ -82,12 +82,10 @@ class FinalBlock:
 class FinalityVerifier:
     """Checks consecutive blocks from untrusted nodes, and releases them once a valid certificate covers them."""
 
-    def __init__(
-        self, genesis: Genesis, verifier: Verifier, next_height: Height = 1, namespace: RollupId = SYSTEM_NAMESPACE
-    ) -> None:
+    def __init__(self, light: LightClient, next_height: Height = 1, namespace: RollupId = SYSTEM_NAMESPACE) -> None:
         """Follow a rollup, or all items, from `next_height`, which is at least 1. Earlier blocks are not needed."""
-        self._genesis = genesis
-        self._verifier = verifier
+        self.light = light
+        self._genesis = light.genesis
         self._uncertified: list[FinalBlock] = []
         self._uncertified_bytes = 0
         self._parent: Commitment | None = None
@@ -106,6 +104,7 @@ class FinalityVerifier:
 
         Raises:
             VerificationError: The block does not match its roots, its parent or its certificate.
+            UnknownEpochError: The light client must advance first. The block can then be added again.
         """
         commitment = message.commitment
         self._verify_chain(commitment)
@@ -117,6 +116,7 @@ class FinalityVerifier:
             self._reserve(len(encode(message)) + _TRANSACTION_BYTES * len(transactions))
         else:
             self._verify_certificate(message.certificate, commitment)
+            self.light.accept(message.certificate, commitment.time_ms, get_time_ms())
         height = commitment.height
         self._uncertified.append(
             FinalBlock(
@@ -151,12 +151,12 @@ class FinalityVerifier:
                 check="certificate.digest",
             )
         try:
-            certificate.verify(self._genesis.chain_id, self._genesis.get_committee(certificate.epoch), self._verifier)
+            certificate.verify(self._genesis.chain_id, self.light.get_committee(commitment.epoch), self.light.verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None
 
     def _verify_chain(self, commitment: Commitment) -> None:
-        committee = self._genesis.get_committee(commitment.epoch)
+        committee = self.light.get_committee(commitment.epoch)
         if commitment.height != self.next_height:
             raise VerificationError(
                 f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"

@@ -22,27 +22,28 @@ class EpochChangeStore:
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self.counters: Counter[str] = Counter(epoch_changes_corrupt=0)
-        self._directory = directory
+        self.directory = directory
         self._disk = disk
         with wrap_os_errors("create", directory):
             directory.mkdir(exist_ok=True)
         # A crash may have left a rename unsynced, and the node is about to rely on the file.
         disk.sync_directory(directory)
         disk.sync_directory(directory.parent)
-        self._end: Epoch = max((int(path.stem) + 1 for path in directory.glob("[0-9]" * 12 + ".proof")), default=0)
+        self.end: Epoch = max((int(path.stem) + 1 for path in directory.glob("[0-9]" * 12 + ".proof")), default=0)
+        """One more than the highest stored epoch."""
 
     def save(self, change: EpochChange) -> None:
         """Store a proof durably."""
         self._disk.replace(self._get_path(change.epoch), encode_frame(FrameKind.EPOCH_CHANGE, encode(change)))
-        self._end = max(self._end, change.epoch + 1)
+        self.end = max(self.end, change.epoch + 1)
 
     def get(self, epoch: Epoch) -> EpochChange | None:
         """Return the proof that `epoch` has ended, or None if it is missing or corrupt."""
-        if epoch >= self._end:
-            return None
         path = self._get_path(epoch)
         with wrap_os_errors("read", path):
-            frame = read_frame((try_read(path.read_bytes) if path.exists() else None) or b"", 0)
+            if epoch >= self.end or not path.exists():
+                return None
+            frame = read_frame(try_read(path.read_bytes) or b"", 0)
         with suppress(DecodeError):
             if frame is not None and (change := decode(frame.body, EpochChange, "epoch_change")).epoch == epoch:
                 return change
@@ -61,8 +62,8 @@ class EpochChangeStore:
 
     def get_newest(self, count: int) -> tuple[EpochChange, ...]:
         """Return the readable ones among the newest `count` proofs, in order of epoch."""
-        changes = map(self.get, range(max(0, self._end - count), self._end))
+        changes = map(self.get, range(max(0, self.end - count), self.end))
         return tuple(change for change in changes if change is not None)
 
     def _get_path(self, epoch: Epoch) -> Path:
-        return self._directory / f"{epoch:012d}.proof"
+        return self.directory / f"{epoch:012d}.proof"

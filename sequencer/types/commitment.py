@@ -129,12 +129,16 @@ class CertifiedChain(WireStruct, frozen=True):
     certificate: CommitmentCertificate
 
     def verify(self, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
-        """Raise `VerificationError` unless the certificate authenticates every commitment for the given network."""
+        """Raise `VerificationError` unless the certificate authenticates every commitment for the given network.
+
+        The chain of a receipt can start in an earlier epoch. The hashes then authenticate those commitments (E8).
+        """
         for commitment in self.commitments:
             if commitment.chain_id != chain_id:
                 message = f"chain: commitment {commitment.height} belongs to another network"
                 raise VerificationError(message, check="chain.chain_id")
-            if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
+            is_earlier = commitment.epoch < committee.epoch and commitment is not self.commitments[-1]
+            if not is_earlier and (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
                 message = f"chain: commitment {commitment.height} names another committee"
                 raise VerificationError(message, check="chain.committee")
         for parent, child in pairwise(self.commitments):

@@ -30,6 +30,8 @@ NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
 """Matches the names of validators, rollups and executors."""
 MAX_GENESIS_ENTRIES = 120_000
 """Limit on the fee balances, and on the initial state entries of each rollup."""
+DEVELOPMENT_TIME_MS = 1_767_225_600_000
+"""2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
 MAX_GENESIS_BYTES = 24 << 20
 MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
@@ -282,7 +284,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             return make_committee(self.chain_id, 1, self.committee.validators)
         if epoch != 0:
             message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epochs 0 and 1"
-            raise UnknownEpochError(message, check="epoch")
+            raise UnknownEpochError(message, epoch)
         return self.committee
 
     def get_rollup(self, rollup: RollupId) -> Rollup:

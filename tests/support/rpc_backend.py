@@ -30,8 +30,10 @@ from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Condition, Leg, Operation
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.committee import Committee
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
 from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.item import CheckedItem, SignedBundle, check_items, compute_item_id
@@ -41,7 +43,7 @@ from sequencer.types.primitives import StateValue
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.types.vote import VoteKind
 
-GENESIS_TIME_MS = 1_780_000_000_000
+GENESIS_TIME_MS = 1_760_000_000_000
 BLOCK_INTERVAL_MS = 200
 
 
@@ -231,6 +233,7 @@ class InMemoryBackend:
             chain_id=self._genesis.chain_id,
             network=self._genesis.name,
             role="validator",
+            epoch=0,
             problems={} if self.engine.height else {"starting": "no block yet"},
             clock_skew_ms=None,
             observer_reason=None,
@@ -342,6 +345,12 @@ class InMemoryBackend:
     async def prove_fee_balance(self, height: int, payer: bytes) -> bytes:
         with _reading_history():
             return self.engine.prove_fee_balance(height, payer)
+
+    async def get_committee(self, epoch: int | None) -> Committee:
+        return self._genesis.get_committee(epoch or 0)
+
+    async def get_epoch_changes(self, first: int, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        return ()
 
     def list_votes(self) -> list[ViewVotes]:
         return [ViewVotes(1, {VoteKind.NULLIFY: {2, 0, 1}, VoteKind.NOTARIZE: {3}}, {VoteKind.NULLIFY}), ViewVotes(2)]

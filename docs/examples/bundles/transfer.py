@@ -18,7 +18,7 @@ async def _main() -> None:
         item = await client.sign_bundle([_pay("evm-a", 5), _pay("evm-b", 5)])
         await client.submit(item)
         (await client.wait(item)).require_commit()
-        receipt = verify_proof(await client.fetch_proof(item), client.client.genesis, item.hashes)
+        receipt = verify_proof(await client.fetch_proof(item), client.client.light, item.hashes)
         print("proven:", receipt.status.name)
 
         try:

@@ -42,7 +42,7 @@ def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee
             break
         validators.append(decode(value, Validator, "validator"))
     if not validators:
-        raise UnknownEpochError(f"epoch: the state does not hold the committee of epoch {epoch}", check="epoch")
+        raise UnknownEpochError(f"epoch: the state does not hold the committee of epoch {epoch}", epoch)
     return make_committee(genesis.chain_id, epoch, tuple(validators))
 
 

@@ -23,6 +23,7 @@ _BINDINGS = (
     Handler(methods.GET_PROOF, proofs.get_proof),
     Handler(methods.STATUS, network.get_status),
     Handler(methods.VALIDATORS, network.get_validators),
+    Handler(methods.GET_EPOCH_CHANGES, network.get_epoch_changes),
     Handler(methods.VOTES, network.get_votes),
     Handler(methods.ROLLUPS, network.get_rollups),
     Handler(methods.GENESIS, network.get_genesis),

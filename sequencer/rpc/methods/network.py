@@ -4,20 +4,25 @@ from __future__ import annotations
 
 from typing import Any
 
-from sequencer.api import openrpc, results
+from sequencer.api import methods, openrpc, results
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
+from sequencer.codec import encode
+from sequencer.errors import UnknownEpochError
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.light import describe_evidence
 from sequencer.rpc.cpu_budget import run_metered_thread
 from sequencer.rpc.dispatch import CallContext
 from sequencer.types.attestation import EXECUTOR_EPOCH, VerdictAttestation
+from sequencer.types.committee import Committee, Validator
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, encode_evidence
-from sequencer.types.genesis import Genesis, GenesisValidator
+from sequencer.types.genesis import Genesis
 from sequencer.types.vote import VoteKind
 
 DISCOVER_UNITS = 64
 """The rate-limit cost of the OpenRPC document, which is about one unit per KiB."""
+_JSON_BYTES_PER_PROOF_BYTE = 4
 _EVIDENCE_OVERHEAD_BYTES = 1_024
 """An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
 
@@ -27,30 +32,58 @@ async def get_status(call: CallContext, params: NoParams) -> results.StatusRespo
     return await call.backend.get_status()
 
 
-async def get_validators(call: CallContext, params: NoParams) -> results.ValidatorsResponse:
-    """Return the validator set from the genesis, with the addresses that this node knows."""
-    genesis = call.backend.genesis
-    committee = genesis.get_committee(genesis.header.epoch)
+async def get_validators(call: CallContext, params: methods.EpochParams) -> results.ValidatorsResponse:
+    """Return an epoch's committee, with the addresses that this node knows."""
+    try:
+        committee = await call.backend.get_committee(params.epoch)
+    except UnknownEpochError as error:
+        raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "unknown"}) from None
     return results.ValidatorsResponse(
         epoch=committee.epoch,
         total_power=committee.total_power,
         quorum_power=committee.total_power - committee.fault_power,
         validators_hash=committee.digest,
-        validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(genesis.validators)),
+        validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(committee.validators)),
         leader_schedule=committee.schedule,
     )
 
 
-def _make_validator_info(call: CallContext, index: int, validator: GenesisValidator) -> results.ValidatorInfo:
+def _make_validator_info(call: CallContext, index: int, validator: Validator) -> results.ValidatorInfo:
     peer_ids = (validator.votes, validator.data, validator.open)
     hosts = (results.HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
-    return results.ValidatorInfo(index, validator.name, validator.public_key, validator.power, *hosts)
+    return results.ValidatorInfo(
+        index, validator.name, validator.public_key, validator.power, validator.account, *hosts
+    )
+
+
+async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[results.EpochChangeInfo]:
+    """Return a page of proofs of epoch changes, truncated at the response size limit."""
+    limit, max_bytes = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY, call.limits.max_response_bytes
+    changes = await call.backend.get_epoch_changes(params.start, limit, max_bytes // _JSON_BYTES_PER_PROOF_BYTE)
+    call.charge(len(changes))
+    return list(map(_make_epoch_change_info, changes))
+
+
+def _make_epoch_change_info(change: EpochChange) -> results.EpochChangeInfo:
+    commitment = change.commitment
+    members = tuple(results.MemberInfo(each.name, each.public_key, each.power) for each in change.next_validators)
+    return results.EpochChangeInfo(
+        encode(change),
+        change.epoch,
+        commitment.height,
+        commitment.time_ms,
+        commitment.digest,
+        change.certificate.signers,
+        members,
+    )
 
 
 async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInfo]:
-    """Return who voted in the latest views."""
+    """Return who voted in the latest views of the current epoch."""
+    epoch = (await call.backend.get_committee(None)).epoch
     return [
         results.ViewInfo(
+            epoch=epoch,
             view=entry.view,
             notarize=tuple(sorted(entry.voters.get(VoteKind.NOTARIZE, ()))),
             finalize=tuple(sorted(entry.voters.get(VoteKind.FINALIZE, ()))),
@@ -82,7 +115,10 @@ async def get_evidence(call: CallContext, params: EvidenceParams) -> list[result
     page: list[results.EvidenceInfo] = []
     size = 0
     for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):
-        info = _make_evidence_info(index, evidence, call.backend.genesis)
+        if isinstance(evidence, Dispute):
+            info = _make_dispute_info(index, evidence, call.backend.genesis)
+        else:
+            info = _make_evidence_info(index, evidence, await call.backend.get_committee(evidence.epoch))
         size += 2 * len(info.bytes) + _EVIDENCE_OVERHEAD_BYTES
         if page and size > call.limits.max_response_bytes:
             break
@@ -107,10 +143,8 @@ def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> result
     )
 
 
-def _make_evidence_info(index: int, evidence: Evidence | Dispute, genesis: Genesis) -> results.EvidenceInfo:
-    if isinstance(evidence, Dispute):
-        return _make_dispute_info(index, evidence, genesis)
-    summary = describe_evidence(evidence, genesis)
+def _make_evidence_info(index: int, evidence: Evidence, committee: Committee) -> results.EvidenceInfo:
+    summary = describe_evidence(evidence, committee)
     number = {summary.number_kind: summary.number}
     return results.EvidenceInfo(
         bytes=encode_evidence(evidence),

@@ -1,4 +1,4 @@
-"""The handler of `seq_getProof`, which builds proof files that can be verified with only the genesis.
+"""The handler of `seq_getProof`, which builds proof files that can be verified offline.
 
 Validators do not sign the commitment (the Merkle roots) of every block. A proof about a block therefore includes the
 hash-linked commitments from that block to the next certified one, and that commitment's certificate. A verdict proof is

@@ -112,7 +112,7 @@ async def test_A32_swaps_on_two_chains_commit_together(evm: EvmClient, exchanges
     before = await read_states(evm, exchanges)
     item = (await evm.send_bundle([exchange.make_swap() for exchange in exchanges])).item
     assert item is not None
-    assert verify_proof(await evm.fetch_proof(item), evm.client.genesis, item.hashes).status is Status.COMMIT
+    assert verify_proof(await evm.fetch_proof(item), evm.client.light, item.hashes).status is Status.COMMIT
     for exchange, old, transaction_hash in zip(exchanges, before, item.hashes, strict=True):
         bought = 997 * AMOUNT * old.pair_tokens[1] // (1_000 * old.pair_tokens[0] + 997 * AMOUNT)
         new = await read_state(evm, exchange)
@@ -130,7 +130,7 @@ async def test_A32_reverted_swap_changes_only_nonces_and_gas(
     await evm.submit(item := await evm.sign_bundle([replace(swap, gas=SWAP_GAS) for swap in swaps]))
     outcome = await evm.wait(item)
     assert "UniswapV2Router: INSUFFICIENT_OUTPUT_AMOUNT" in str(outcome.legs[failing].error)
-    proven = verify_proof(await evm.fetch_proof(item), evm.client.genesis, item.hashes)
+    proven = verify_proof(await evm.fetch_proof(item), evm.client.light, item.hashes)
     assert (proven.status, proven.reason) == (Status.ABORT, f"NO:{exchanges[failing].rollup}:REVERT@legs[{failing}]")
     for exchange, old, transaction_hash in zip(exchanges, before, item.hashes, strict=True):
         receipt = await evm.request(exchange.rollup, "eth_getTransactionReceipt", transaction_hash)

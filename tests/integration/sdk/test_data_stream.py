@@ -11,6 +11,7 @@ import trio
 
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError, VerificationError
+from sequencer.light import LightClient
 from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.rpc.config import RpcConfig
@@ -90,7 +91,9 @@ async def test_A23_faulty_node_is_detected_and_replaced(nursery: trio.Nursery, f
 
 def test_A23_block_without_a_data_proof_is_rejected() -> None:
     with pytest.raises(VerificationError) as caught:
-        FinalityVerifier(GENESIS, verify_ed25519, 1, FEED).add(make_block_message(make_node().records[0], FEED))
+        FinalityVerifier(LightClient(GENESIS, verify_ed25519), 1, FEED).add(
+            make_block_message(make_node().records[0], FEED)
+        )
     assert caught.value.check == "data"
 
 

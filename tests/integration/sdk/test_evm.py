@@ -62,11 +62,11 @@ async def test_proof_covers_exactly_the_transactions_of_its_bundle(client: EvmCl
     item = await client.sign_bundle([Call(name, OWNER, key=KEY) for name in ("evm-a", "evm-b")])
     await client.submit(item)
     await client.wait(item)
-    proof, genesis = await client.fetch_proof(item), client.client.genesis
-    assert verify_proof(proof, genesis, item.hashes).status is Status.COMMIT
+    proof, light = await client.fetch_proof(item), client.client.light
+    assert verify_proof(proof, light, item.hashes).status is Status.COMMIT
     for hashes in (item.hashes[:1], item.hashes[::-1], (*item.hashes, bytes(32))):
         with pytest.raises(VerificationError):
-            verify_proof(proof, genesis, hashes)
+            verify_proof(proof, light, hashes)
 
 
 async def test_bundle_commits_only_if_its_conditions_hold(client: EvmClient) -> None:

@@ -13,6 +13,7 @@ from sequencer.api.stream import BlockMessage, UndecidedItem
 from sequencer.codec import decode, encode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, VerificationError
+from sequencer.light import LightClient
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.types.bundle import AtLeast
@@ -46,7 +47,7 @@ def certify(block: BlockMessage, signers: tuple[int, ...] = (0, 1, 2), genesis: 
 
 
 def make_verifier(namespace: int = 0) -> FinalityVerifier:
-    return FinalityVerifier(GENESIS, verify_ed25519, namespace=namespace)
+    return FinalityVerifier(LightClient(GENESIS, verify_ed25519), namespace=namespace)
 
 
 def finalize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.light import LightClient
 from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.sdk.finality import FinalityVerifier
@@ -57,7 +58,7 @@ async def make_chain() -> tuple[InMemoryBackend, bytes]:
 
 async def test_bundle_is_pending_when_ordered_and_aborted_when_it_times_out() -> None:
     node, waiting_id = await make_chain()
-    verifier = FinalityVerifier(GENESIS, verify_ed25519)
+    verifier = FinalityVerifier(LightClient(GENESIS, verify_ed25519))
     final = finalize(verifier, list_blocks(node), GENESIS)
     assert [entry.status for entry in final[0].transactions] == [Status.PENDING, Status.COMMIT]
     assert [entry.status for entry in final[2].transactions] == [Status.COMMIT]
@@ -70,7 +71,7 @@ async def test_late_outcome_is_accepted_after_a_false_inadmissible_status() -> N
     """An unproven status from a Byzantine node must not invalidate later blocks from honest nodes."""
     node, waiting_id = await make_chain()
     blocks = list_blocks(node)
-    verifier = FinalityVerifier(GENESIS, verify_ed25519)
+    verifier = FinalityVerifier(LightClient(GENESIS, verify_ed25519))
     final = finalize(verifier, [call_first_inadmissible(blocks[0]), *blocks[1:]], GENESIS)
     assert [entry.item_id for entry in final[WITHIN].transactions] == [waiting_id]
 
@@ -81,7 +82,7 @@ def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
     second = chain.bundle(write_leg(ALPHA, "x", value=2))
     chain.run(first)
     chain.run(second, yes_verdict(first))
-    verifier = FinalityVerifier(EXTERNAL_GENESIS, verify_ed25519)
+    verifier = FinalityVerifier(LightClient(EXTERNAL_GENESIS, verify_ed25519))
     for block in chain.blocks[:-1]:
         verifier.add(make_block_message(BlockRecord(block, None)))
     certificate = sign_certificate(chain.blocks[-1].commitment, genesis=EXTERNAL_GENESIS)
@@ -92,7 +93,7 @@ def test_bundle_decided_by_a_later_item_of_its_own_block_is_final() -> None:
 
 async def test_late_outcome_is_reported_after_a_reset() -> None:
     node, waiting_id = await make_chain()
-    verifier = FinalityVerifier(GENESIS, verify_ed25519)
+    verifier = FinalityVerifier(LightClient(GENESIS, verify_ed25519))
     for _ in range(2):
         for block in list_blocks(node)[verifier.next_height - 1 :]:
             verifier.add(block)

@@ -1,0 +1,142 @@
+"""The `light` command, and the trusted state that the commands which verify proofs share between runs (E8-E12).
+
+The state is a directory of epoch changes per network, in the same format as `epochs/` in a node's home.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from typer import Option
+
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node, resolve_url
+from sequencer.cli.output import print_diagnostic, print_result
+
+if TYPE_CHECKING:
+    from sequencer.light import ForkError, LightClient
+    from sequencer.store.epoch_changes import EpochChangeStore
+    from sequencer.types.genesis import Genesis
+
+TrustedGenesis = Annotated[
+    Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
+]
+Trust = Annotated[
+    str | None,
+    Option(metavar="EPOCH:DIGEST", help="A recent starting point, needed once the last one is older than 14 days."),
+]
+
+
+def light(
+    genesis_file: TrustedGenesis = None, trust: Trust = None, url: RpcUrl = None, as_json: JsonFlag = False
+) -> None:
+    """Follow committee changes and save them for `verify`.
+
+    Run it at least once in each trusting period, which is two thirds of the network's unbonding period. Others can pass
+    the `trust` that it prints to --trust.
+    """
+    from sequencer.light import TrustedEpoch
+    from sequencer.light.client import format_time
+    from sequencer.sdk.epoch_sync import get_time_ms
+
+    with follow_node(url, genesis_file, trust) as client:
+        client.check_trust(get_time_ms())
+        epoch = client.archive.end
+        newest = client.archive.get(epoch - 1)
+        result = {
+            "epoch": epoch,
+            "validators": [validator.name for validator in client.get_committee(epoch).validators],
+            "trust": None if newest is None else str(TrustedEpoch(newest.epoch, newest.commitment.digest)),
+            "expires": format_time(client.get_expiry(epoch)),
+            "epochs": str(directory) if (directory := getattr(client.archive, "directory", None)) else None,
+        }
+    print_result(result, as_json)
+
+
+def get_state_directory(genesis: Genesis) -> Path:
+    """Return the directory of the epoch changes that the user's commands have verified."""
+    base = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
+    return base / "sequencer" / genesis.chain_id.hex() / "epochs"
+
+
+def open_archive(directory: Path) -> EpochChangeStore:
+    """Open a directory of epoch changes. Writes are not synced, because the proofs can be fetched again."""
+    from sequencer.store.disk import Disk, Durability
+    from sequencer.store.epoch_changes import EpochChangeStore
+
+    return EpochChangeStore(directory, Disk(Durability.OS))
+
+
+def list_evidence(error: ForkError) -> list[dict[str, str]]:
+    """Return a fork's evidence in the JSON form that `verify` reads."""
+    from sequencer.types.evidence import encode_evidence
+
+    return [{"bytes": "0x" + encode_evidence(evidence).hex()} for evidence in error.evidence]
+
+
+@contextmanager
+def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -> Iterator[LightClient]:
+    """Bring the saved state up to date with a node, and yield its light client. The evidence of a fork is saved."""
+    from sequencer.api.encoding import read_hex
+    from sequencer.cli.verification import read_genesis
+    from sequencer.light import ForkError
+    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+
+    if genesis_file is None:
+        data = read_hex(call_node(url, "seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
+        genesis = Genesis.from_bytes(data)
+    else:
+        genesis = read_genesis(genesis_file)
+    directory = get_state_directory(genesis)
+    try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise CommandError(f"{directory}: {error.strerror}; set XDG_STATE_HOME to a writable directory") from None
+    with (directory.parent / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        try:
+            yield _update(url, genesis, directory, trust, is_node_trusted=genesis_file is None and trust is None)
+        except ForkError as error:
+            if error.evidence:
+                path = directory.parent / f"fork-{error.evidence[0].number}.json"
+                path.write_text(json.dumps(list_evidence(error)))
+                print_diagnostic(f"evidence against {len(error.evidence)} validators is saved in {path}")
+            raise
+
+
+def _update(
+    url: str | None, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool
+) -> LightClient:
+    import trio
+
+    from sequencer.crypto.signatures import verify_ed25519
+    from sequencer.light import LightClient, TrustedEpoch
+    from sequencer.light.trust import is_development_network
+    from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
+    from sequencer.sdk.transport import Endpoint
+
+    archive = open_archive(directory)
+    if is_development_network(genesis) and (newest := archive.get(archive.end - 1)) is not None:
+        # Every devnet with the same seed has this chain id, but its own history.
+        page = call_node(url, "seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
+        if [each["digest"] for each in page] != ["0x" + newest.commitment.digest.hex()]:
+            shutil.rmtree(directory)
+            archive = open_archive(directory)
+    client = LightClient(genesis, verify_ed25519, None if trust is None else TrustedEpoch.parse(trust), archive)
+    if is_node_trusted and get_time_ms() >= client.get_expiry(archive.end):
+        client = LightClient(
+            genesis, verify_ed25519, is_expiring=False
+        )  # The node's word must not be saved as trusted.
+
+    async def sync() -> None:
+        async with Endpoint(resolve_url(url)) as node:
+            await sync_epochs(client, node)
+
+    trio.run(sync)
+    return client

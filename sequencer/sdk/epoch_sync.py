@@ -1,0 +1,45 @@
+"""Feed a light client with the proofs of epoch changes from an untrusted node (E8)."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from sequencer.api import methods
+from sequencer.codec import U64_MAX, decode
+from sequencer.errors import UnknownEpochError, VerificationError
+from sequencer.light.client import LightClient
+from sequencer.sdk.transport import RpcCaller
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.primitives import Epoch
+
+_T = TypeVar("_T")
+
+
+def get_time_ms() -> int:
+    """Return the Unix time against which the trusting period is measured."""
+    return time.time_ns() // 1_000_000
+
+
+async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MAX) -> None:
+    """Apply proofs until the committee of `epoch` is known or the node has no more. Raises like `LightClient.apply`."""
+    while light.is_behind(epoch):
+        first, trust = light.next_epoch, light.trust
+        for info in await node.request(methods.GET_EPOCH_CHANGES, methods.EpochChangesParams(first)):
+            light.apply(decode(info.bytes, EpochChange, "epoch_change"), get_time_ms())
+        if light.trust is not None:
+            raise VerificationError(f"trust: the node has no proof that epoch {first} has ended", check="trust.missing")
+        if trust is None and light.next_epoch == first:
+            return
+
+
+async def verify_with_sync(light: LightClient, node: RpcCaller, verify: Callable[[], _T]) -> _T:
+    """Call `verify`. If it needs a committee that is not known yet, fetch the proofs and call it again."""
+    if light.trust is not None:
+        await sync_epochs(light, node, 0)
+    try:
+        return verify()
+    except UnknownEpochError as error:
+        await sync_epochs(light, node, error.epoch)
+    return verify()
