@@ -245,6 +245,7 @@ async def _run_services(
         accounts=home.accounts,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         locate=directory.locate,
+        get_peer_name=router.get_name,
     )
     evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:

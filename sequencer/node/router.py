@@ -162,6 +162,10 @@ class MessageRouter:
             self._log.info("peer_connected", peer=name, route=route)
             self._inbox.put_nowait(PeerConnected(state.id))
 
+    def get_name(self, peer: ValidatorId) -> str:
+        """Return a peer's name for operators. A peer that has left the membership has only its id."""
+        return self._names.get(peer, f"#{peer}")
+
     def send(self, peer: ValidatorId, message: PeerMessage) -> None:
         """Queue a message for one peer. It is dropped if the peer is down or its queue is full."""
         name = self._names.get(peer, "")

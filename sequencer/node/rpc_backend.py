@@ -100,8 +100,10 @@ class NodeBackend:
         accounts: Sequence[DevAccount] | None,
         locate: Callable[[Validator], dict[str, str]] = lambda validator: {},
         get_dial_errors: Callable[[], dict[str, str]] = dict,
+        get_peer_name: Callable[[int], str] = str,
     ) -> None:
         self._locate = locate
+        self._get_peer_name = get_peer_name
         self._name = name
         self._get_dial_errors = get_dial_errors
         self._genesis = genesis
@@ -147,7 +149,7 @@ class NodeBackend:
         statistics = self._replica.get_statistics()
         oldest = self._reader.get_oldest_executed_height()
         height = self._publisher.height
-        names = [validator.name for validator in self._genesis.validators]
+        name = self._get_peer_name
         return StatusResponse(
             name=self._name,
             chain_id=self._genesis.chain_id,
@@ -165,12 +167,12 @@ class NodeBackend:
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,
             peers=len(statistics.peers),
-            connected=tuple(names[peer] for peer in statistics.peers),
+            connected=tuple(map(name, statistics.peers)),
             durability=self._durability,
             gossip=GossipCounts(statistics.gossip_published, statistics.gossip_received, statistics.gossip_included),
-            following=None if statistics.following is None else names[statistics.following],
+            following=None if statistics.following is None else name(statistics.following),
             sync_state=(None if statistics.peers else self._describe_dial_errors()) or statistics.sync_state,
-            faulty_snapshot_peers={names[peer]: reason for peer, reason in statistics.faulty_snapshot_peers.items()},
+            faulty_snapshot_peers={name(peer): reason for peer, reason in statistics.faulty_snapshot_peers.items()},
             executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
             rollups=describe_rollups(self._genesis, self._replica.engine, height),
         )

@@ -121,7 +121,7 @@ class RunHistory(Observer):
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of an epoch that has begun, or raise `UnknownEpochError`."""
         if epoch not in self.epochs:
-            raise UnknownEpochError(f"epoch: epoch {epoch} has not begun", check="epoch")
+            raise UnknownEpochError(f"epoch: epoch {epoch} has not begun", epoch)
         return self.epochs[epoch].node_committee
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
 from sequencer.cli import proof as commands
+from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import VerificationError
+from sequencer.light import LightClient
 from sequencer.types.proofs import Receipt
 from tests.support.execution import GENESIS
 from tests.support.proof_files import make_late_receipt
@@ -18,8 +21,9 @@ ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
 
 
 def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
-    response = {"proof": "0x" + proof.hex(), "status": "committed", "genesis": "0x" + GENESIS.to_bytes().hex()}
+    response = {"proof": "0x" + proof.hex(), "status": "committed"}
     monkeypatch.setattr(commands, "call_node", lambda *_: response)
+    monkeypatch.setattr(commands, "follow_node", lambda *_: nullcontext(LightClient(GENESIS, verify_ed25519)))
 
 
 def test_receipt_prints_the_proven_status_instead_of_the_reported_one(

@@ -142,7 +142,8 @@ async def test_certificate_without_a_valid_quorum_is_rejected(signers: tuple[int
     [
         ({"height": 2}, "chain.height"),
         ({"chain_id": bytes(32)}, "chain.chain_id"),
-        ({"epoch": 1}, "epoch"),
+        ({"epoch": 1}, "chain.committee"),
+        ({"epoch": 2}, "epoch"),
         ({"validators_hash": bytes(32)}, "chain.committee"),
     ],
 )
@@ -152,9 +153,9 @@ async def test_commitment_of_another_height_chain_or_committee_is_rejected(chang
     assert get_failed_check(make_verifier(), block) == check
 
 
-async def test_commitment_without_exactly_eleven_fields_is_rejected() -> None:
+async def test_commitment_without_exactly_thirteen_fields_is_rejected() -> None:
     tag, fields, *rest = msgpack.unpackb(encode(list_blocks(await make_chain())[0]))
-    assert len(fields) == 11
+    assert len(fields) == 13
     decode(msgpack.packb([tag, fields, *rest]), BlockMessage, "block")
     for changed in (fields[:-1], [*fields, 0]):
         with pytest.raises(DecodeError):
