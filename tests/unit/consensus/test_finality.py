@@ -6,12 +6,14 @@ second arises during catch-up.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from sequencer.consensus.block_tree import MAX_UNFINALIZED_HEADERS, BlockTree
 from sequencer.consensus.finality import Anchor, FinalityTracker, FinalizedHeader
 from sequencer.errors import InvariantViolation
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import FLAG_CLOSING, FLAG_SUFFIX, BlockHeader
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.types.primitives import Digest
 from sequencer.types.signing import encode_signers
@@ -185,3 +187,13 @@ def test_I11_pending_finalizations_are_bounded_and_the_newest_is_retained() -> N
         finality.tree.add(header)
     assert finality.extend_chain() is None
     assert [entry.finalization is not None for entry in finality.output.drain()] == [False] * 4 + [True]
+
+
+def test_E4_headers_below_the_closing_block_stay_available_after_a_restart_and_a_new_finalization() -> None:
+    """Neither block has a stored proof, so a lagging validator whose commitment vote is needed can only fetch them."""
+    closing = replace(HEAD, flags=FLAG_CLOSING)
+    finalization = SIGNERS.certify(VoteKind.FINALIZE, KNOWN.view, KNOWN.digest)
+    finality = FinalityTracker(Anchor(closing, KNOWN, finalization, (MIDDLE, closing)))
+    suffix = replace(SIGNERS.child(closing), flags=FLAG_SUFFIX)
+    assert advance(finality, suffix) == []
+    assert finality.tree.get_ancestors(suffix.digest, 3) == (suffix, closing, MIDDLE)
