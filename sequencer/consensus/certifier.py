@@ -230,6 +230,11 @@ class CommitmentCertifier:
             if self._logged.get(height) == self._local_digests[height]:
                 self.output.effects.append(Send(peer, self._sign(height, self._local_digests[height])))
 
+    def broadcast_certificate(self) -> None:
+        """Send the latest certificate to all peers, including those that dropped its votes while they lagged (E5)."""
+        if self.certificate is not None and self._own_index is not None:
+            self.output.effects.append(Broadcast(self.certificate))
+
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table, using the signer with the most votes (I11)."""
         return {

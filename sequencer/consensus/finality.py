@@ -100,7 +100,10 @@ class FinalityTracker:
         for header in self.tree.finalize(self.digest):
             self._append(FinalizedHeader(header, self._pending_certificates.get(header.digest)))
         self._pending_certificates.clear()
-        self.tree.prune(self.view)
+        # After a restart, the tree holds executed ancestors of the closing block only as unfinalized headers. Block
+        # sync cannot prove them before the epoch ends, so a lagging peer has no other source (E4).
+        if self.closing is None:
+            self.tree.prune(self.view)
         return None
 
     def extend_chain_to(self, last: FinalizedHeader) -> None:

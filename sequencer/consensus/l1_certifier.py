@@ -31,11 +31,14 @@ class L1Certifier:
         return self._checkpoint is not None
 
     def start(self, digest: Digest, bridge: BridgeState, private_key: bytes | None) -> None:
-        """Begin to count votes for the checkpoint with this digest, and cast one if there is a key."""
+        """Begin to count votes for the checkpoint with this digest, and cast one if the key is the registered one."""
         self._checkpoint = digest, bridge
-        if private_key is not None and self._own_index is not None:
-            self._verified[self._own_index] = sign_digest(private_key, digest)
-            self.effects.append(Broadcast(L1Vote(self._committee.epoch, self._verified[self._own_index])))
+        if private_key is None or self._own_index is None:
+            return
+        signature = sign_digest(private_key, digest)
+        if recover_address(digest, signature) == self._committee.validators[self._own_index].l1_address:
+            self._verified[self._own_index] = signature
+            self.effects.append(Broadcast(L1Vote(self._committee.epoch, signature)))
 
     def on_vote(self, peer: ValidatorIndex, vote: L1Vote) -> None:
         """Store the first vote of the authenticated `peer`."""

@@ -103,6 +103,7 @@ class Components:
         self.committee: Committee = self.engine.committees.get_committee(self.engine.header.epoch + is_next_epoch)
         """The committee of the epoch in which these components run."""
         self._has_ids_in_order = all(each.id == index for index, each in enumerate(self.committee.validators))
+        self._redirected_fetches = 0
         self.index, self._keys = config.find_member(self.committee)
         head = self.engine.header.get_base(self.committee.size) if is_next_epoch else self.engine.header
         self._create_epoch_components(recovery, head, previous)
@@ -220,6 +221,16 @@ class Components:
             reason = ROLLBACK_REASON
         return own_tip, self.stored.observer_reason or reason
 
+    @property
+    def has_epoch_ended(self) -> bool:
+        """Whether the node has the proof that its epoch has ended. It may still have blocks of it to execute."""
+        return self.follower.epoch > self.committee.epoch
+
+    @property
+    def may_enter_next_epoch(self) -> bool:
+        """Whether the node has finished its epoch and can replace these components (E5)."""
+        return self.epoch_end.is_complete and self.alarm is None and not self.installer.is_running
+
     def make_next_epoch_state(self) -> RecoveredState:
         """Return the state from which the next epoch starts. It matches what the store would return (E5)."""
         own = () if self.index is None else self.lanes.list_unfinalized(self.index)
@@ -250,16 +261,17 @@ class Components:
 
     def address(self, effects: list[Effect]) -> list[Effect]:
         """Replace the index of the peer with its id in the effects of this epoch's components."""
-        if self._has_ids_in_order and not self.is_catching_up:
+        if self._has_ids_in_order and not self.has_epoch_ended:
             return effects
         return [self._address(each) if isinstance(each, Send | BanPeer) else each for each in effects]
 
     def _address(self, effect: Send | BanPeer) -> Effect:
         peer = self.committee.validators[effect.peer].id
         is_fetch = isinstance(effect, Send) and isinstance(effect.message, GetBatches)
-        if is_fetch and self.is_catching_up and self.peers and peer not in self.peers:
+        if is_fetch and self.has_epoch_ended and self.peers and peer not in self.peers:
             # The members of an old committee may all be gone, and any peer can serve a finalized batch.
-            peer = sorted(self.peers)[effect.peer % len(self.peers)]
+            self._redirected_fetches += 1
+            peer = sorted(self.peers)[self._redirected_fetches % len(self.peers)]
         return replace(effect, peer=peer)
 
     @property
@@ -275,6 +287,10 @@ class Components:
         if previous is not None and previous.committee.epoch == self.committee.epoch:
             previous.check_finalized(self.engine.header)  # The snapshot stands for the blocks that it skips.
             rollback = previous.vote_signer.rollback or rollback
+        elif self.stored.vote_log_epoch < self.committee.epoch:
+            # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
+            rollback = RollbackDetector(self.committee, self.index, 0)
+            rollback.check_finalized(self.consensus.head, None if self.lanes.own is None else 0)
         self.vote_signer.rollback = rollback
         if self.lanes.own is not None:
             self.lanes.own.is_paused = not rollback.is_lane_confirmed
@@ -392,7 +408,7 @@ class Components:
     def update_block_sync(self) -> None:
         """Sync continuously unless this node takes part in the newest known epoch (R2, E6)."""
         self.block_sync.peer_committee = self.follower.committee
-        self.block_sync.set_continuous(self.index is None or self.follower.epoch > self.committee.epoch, self.peers)
+        self.block_sync.set_continuous(self.index is None or self.has_epoch_ended, self.peers)
 
     @property
     def snapshot_need(self) -> SnapshotNeed:
@@ -407,9 +423,8 @@ class Components:
 
     def _compute_need(self) -> SnapshotNeed:
         retain_heights = self.config.retain_heights
-        return self.block_sync.get_snapshot_need(
-            self.pipeline.delivered.height, retain_heights, self.state_sync.has_requested
-        )
+        knows_heights = self.state_sync.has_requested or self.index is not None  # A member's peers send it HELLOs.
+        return self.block_sync.get_snapshot_need(self.pipeline.delivered.height, retain_heights, knows_heights)
 
     @property
     def sync_state(self) -> str | None:

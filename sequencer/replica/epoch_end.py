@@ -100,6 +100,7 @@ class EpochEnd:
         if l1 is None:
             return EpochChange(commitment, certificate, validators)
         if not self._l1_certifier.has_started:
+            self._certifier.broadcast_certificate()  # Peers sign the checkpoint only once they have it.
             bridge = self._engine.get_bridge_state()
             self._l1_certifier.start(keccak(encode_l1_checkpoint(l1, commitment, bridge, validators)), bridge, l1_key)
         l1_certificate = self._l1_certifier.assemble()

@@ -206,8 +206,7 @@ class Replica:
     def _step(self, effects: list[out.Effect], now: Instant) -> None:
         """Run the step loop and recompute the timer."""
         self._step_loop.run(effects, now)
-        components = self._components
-        if components.epoch_end.is_complete and components.alarm is None and not components.installer.is_running:
+        while self._components.may_enter_next_epoch:
             self._enter_next_epoch(effects, now)
             self._step_loop.run(effects, now)
         if self._components.installer.is_running:

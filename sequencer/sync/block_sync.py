@@ -257,11 +257,11 @@ class BlockSync:
             return False
         return not response.blocks or response.blocks[-1].header.height >= self._pending.from_height
 
-    def get_snapshot_need(self, delivered: Height, retain_heights: int, has_requested: bool) -> SnapshotNeed:
+    def get_snapshot_need(self, delivered: Height, retain_heights: int, knows_heights: bool) -> SnapshotNeed:
         """Return whether state sync should replace block sync, and why.
 
-        `has_requested` is true once state sync has requested offers. A full node does not learn its peers' heights, so
-        it assumes that it is far behind until then.
+        `knows_heights` is false on a full node until state sync has requested offers. Its peers do not report their
+        heights, so it assumes that it is far behind until then.
         """
         if self._pruned and self._pruned_at == delivered:
             candidates = (
@@ -270,7 +270,7 @@ class BlockSync:
             has_source = any(height > delivered and peer not in self._pruned for peer, height in candidates.items())
             if not has_source or self._is_weak_quorum(self._pruned):
                 return SnapshotNeed.BLOCKS_PRUNED
-        is_first_contact = self.rotation is not None and not has_requested
+        is_first_contact = self.rotation is not None and not knows_heights
         return (
             SnapshotNeed.FAR_BEHIND
             if is_first_contact or self._weak_quorum_reached(delivered + retain_heights)

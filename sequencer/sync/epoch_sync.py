@@ -22,6 +22,8 @@ class EpochSync:
         self._claims: dict[ValidatorId, Epoch] = {}
         """The newest epoch that each connected peer claims to know."""
         self._pending: ValidatorId | None = None
+        self._pending_claim: Epoch = 0
+        """What the peer of the pending request had claimed when it was sent."""
         self._last_peer: ValidatorId = -1
         self._next_ms = 0
         self._is_needed = False
@@ -42,10 +44,10 @@ class EpochSync:
             self._highest_claim = max(epoch, self._highest_claim)
 
     def on_response(self, peer: ValidatorId, is_useful: bool, now: Instant) -> None:
-        """Continue at once after a useful response. Otherwise discard the peer's claim and pause."""
+        """Continue at once after a useful response. Otherwise pause, and discard the claim unless it is newer."""
         if peer == self._pending:
             self._pending, self._next_ms = None, 0 if is_useful else now.mono_ms + POLL_INTERVAL_MS
-            if not is_useful:
+            if not is_useful and self._claims[peer] == self._pending_claim:
                 self._claims[peer] = 0
 
     def poll(self, newest: Epoch, awaited: Epoch | None, now: Instant) -> Send | None:
@@ -61,15 +63,13 @@ class EpochSync:
             return None
         self._highest_claim = max(self._claims.values(), default=0)
         first = newest if awaited is None else awaited
-        peers = sorted(self._claims)
-        claimants = [peer for peer in peers if self._claims[peer] > first]
-        # A silent claimant must not keep an awaited proof from being requested elsewhere.
-        candidates = claimants if awaited is None or (claimants and self._pending is None) else peers
+        # A false claim must not keep an awaited proof from being requested elsewhere.
+        candidates = [peer for peer, claim in sorted(self._claims.items()) if awaited is not None or claim > newest]
         self._is_needed = bool(candidates)
         if not candidates or now.mono_ms < self._next_ms:
             return None
         self._pending = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
-        self._next_ms = now.mono_ms + RESPONSE_TIMEOUT_MS
+        self._pending_claim, self._next_ms = self._claims[self._pending], now.mono_ms + RESPONSE_TIMEOUT_MS
         return Send(self._pending, GetEpochChanges(first))
 
     def get_timer(self) -> int | None:

@@ -134,11 +134,9 @@ def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: 
     ahead, late = ReplicaCluster(GENESIS), ReplicaCluster(GENESIS, ())
     run_to_epoch(ahead, 1)
     engine, committee = ahead.replicas[0].engine, ahead.replicas[0].committee
-    for sequence in range(2):
-        ahead.submit(lane, bundle := make_bundle(GENESIS, sequence))
-        ahead.run(ahead.now_ms + 200, lambda: is_executed(ahead, bundle.id))  # noqa: B023 # It is called at once.
-        if committee.get_leader(engine.header.view) != 3:
-            break
+    ahead.submit(lane, bundle := make_bundle(GENESIS, 0))
+    # A block that validator 3 proposed would also prove the rollback.
+    ahead.run(2 * EPOCH_MS, lambda: is_executed(ahead, bundle.id) and committee.get_leader(engine.header.view) != 3)
     assert (engine.header.epoch, engine.header.cut[lane].position > 0) == (1, True)
     data, subject = engine.take_snapshot(), (engine.height, engine.commitment.digest)
     signatures = tuple(SigningCommittee(GENESIS).sign(i, SignatureKind.COMMITMENT, *subject, 1) for i in range(3))

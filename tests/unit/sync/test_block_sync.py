@@ -312,7 +312,7 @@ def test_timer_always_advances_after_a_poll(heights: tuple[int, ...], blocked: i
 
 def get_need(sync: BlockSync, delivered: int = 0) -> SnapshotNeed:
     """Return the snapshot need of a validator in a network that retains 100 blocks."""
-    return sync.get_snapshot_need(delivered, 100, has_requested=True)
+    return sync.get_snapshot_need(delivered, 100, knows_heights=True)
 
 
 def report_pruned(sync: BlockSync, *peers: int, oldest: int = 50) -> None:
@@ -357,8 +357,8 @@ def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> Non
 
 def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
     sync = BlockSync(GROUP.chain_id, GROUP.committee, VERIFY, PeerRotation())
-    assert sync.get_snapshot_need(0, 100, has_requested=False) is SnapshotNeed.FAR_BEHIND
-    assert sync.get_snapshot_need(0, 100, has_requested=True) is SnapshotNeed.NONE
+    assert sync.get_snapshot_need(0, 100, knows_heights=False) is SnapshotNeed.FAR_BEHIND
+    assert sync.get_snapshot_need(0, 100, knows_heights=True) is SnapshotNeed.NONE
 
 
 def test_R2_response_to_a_request_from_before_snapshot_installation_is_ignored() -> None:
