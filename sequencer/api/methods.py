@@ -13,7 +13,7 @@ from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 
 from msgspec import Meta, Struct, field
 
-from sequencer.api import ethereum, results
+from sequencer.api import claims, ethereum, results
 from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
@@ -224,6 +224,16 @@ class VerdictProofParams(_ProofParams, frozen=True, tag="verdict"):
     id: Hex32
 
 
+class SolvencyProofParams(_ProofParams, frozen=True, tag="solvency"):
+    """Proves that an account's balances count towards a total that equals the asset's supply."""
+
+    address: claims.AccountHex
+    """32 bytes, or 20 bytes for ether on EVM rollups."""
+    asset: Text
+    epoch: U64 | None = None
+    """The default is the latest epoch that has ended."""
+
+
 ValueProofParams: TypeAlias = StateProofParams | SequenceProofParams | FeeBalanceProofParams
 ProofParams: TypeAlias = (
     ValueProofParams
@@ -232,6 +242,7 @@ ProofParams: TypeAlias = (
     | ListProofParams
     | MessageProofParams
     | VerdictProofParams
+    | SolvencyProofParams
 )
 
 COMMON_ERRORS = (ErrorCode.INVALID_PARAMS, ErrorCode.INTERNAL_ERROR, ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
@@ -267,6 +278,10 @@ GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
     "seq_getProof", cast(Any, ProofParams), results.ProofResponse, _STATE_ERRORS
 )
 """Returns a proof file that can be verified offline. `height` defaults to the latest certified one."""
+GET_CLAIMS = Method("seq_getClaims", claims.ClaimsParams, claims.ClaimsResponse, (ErrorCode.NOT_FOUND,))
+"""Returns a page of the claims on ether that the L1 contract can pay to an address, each with its path."""
+GET_SOLVENCY = Method("seq_getSolvency", claims.SolvencyParams, claims.SolvencyResponse, (ErrorCode.NOT_FOUND,))
+"""Returns the supply of each asset and the totals of the claims on it at the end of an epoch."""
 STATUS = Method("seq_status", NoParams, results.StatusResponse)
 """Returns the status of the node."""
 VALIDATORS = Method("seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,))

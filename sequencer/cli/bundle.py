@@ -24,6 +24,7 @@ from sequencer.cli.common import (
     read_file,
     require_known,
 )
+from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_json, print_line, print_result
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ KeyFiles = Annotated[
 Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_SECONDS} seconds for the outcome.")]
 Sender = Annotated[str, Option("--from", metavar="ACCOUNT", help="Key name, key file or devnet account that pays.")]
 Recipient = Annotated[str, Option(metavar="ACCOUNT", help="Address (0x...), key name or devnet account.")]
+Payee = Annotated[str, Option(metavar="ADDRESS", help="Ethereum address (0x...) on the L1.")]
 Amount = Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")]
 Channel = Annotated[int, Option(metavar="N", min=0, max=15, help="Which of the sender's sequence counters to use.")]
 SequenceNumber = Annotated[
@@ -57,7 +59,7 @@ AbortIfContended = Annotated[
     bool, Option("--abort-if-contended", help="Set `no_wait`: abort instead of queuing behind a pending bundle.")
 ]
 
-tx_app = Typer(help="Transfer an asset or fee balance.")
+tx_app = Typer(help="Transfer an asset or fee balance, or withdraw ether.")
 bundle_app = Typer(help="Send, simulate, trace or cancel a cross-rollup bundle.")
 
 
@@ -98,6 +100,47 @@ def pay(
     operation = {"name": "pay", "arguments": [{"account": to}, str(amount)]}
     draft = _make_draft(sender, "system", operation, channel, sequence)
     print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+@tx_app.command()
+def withdraw(
+    sender: Sender,
+    to: Payee,
+    amount: Annotated[int, Option(metavar="GWEI", min=1, help="Ether to withdraw, in gwei.")],
+    rollup: Annotated[str, Option(metavar="NAME", help="Embedded rollup to withdraw from.")] = "alpha",
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Withdraw ether to the L1, where it can be claimed once the epoch is anchored."""
+    operation = {"name": "withdraw", "arguments": [_read_payee(to), str(amount)]}
+    draft = _make_draft(sender, rollup, operation, channel, sequence)
+    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+@tx_app.command()
+def set_exit(
+    sender: Sender,
+    to: Payee,
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Name the L1 address that can claim the account's ether if the network stops."""
+    draft = _make_draft(sender, "system", {"name": "set_exit", "arguments": [_read_payee(to)]}, channel, sequence)
+    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+def _read_payee(address: str) -> str:
+    if not is_ethereum_address(address):
+        raise CommandError(f"--to: expected an Ethereum address, 0x and 40 hex digits, not {address!r}")
+    return address.lower()
 
 
 def _make_draft(sender: str, rollup: str, operation: object, channel: int, sequence: int | None) -> dict[str, Any]:

@@ -22,6 +22,7 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "fee_balance": (("address",), ("height",)),
     "message": (("rollup", "id"), ()),
     "verdict": (("rollup", "id"), ()),
+    "solvency": (("address", "asset"), ("epoch",)),
 }
 """The required and the optional parameters of each kind of proof."""
 
@@ -60,6 +61,8 @@ def proof(
     address: Annotated[str | None, Option(metavar="HEX", help="Account address (0x...).")] = None,
     channel: Annotated[int | None, Option(metavar="N", help="Sequence channel (0..15).")] = None,
     height: Annotated[int | None, Option(metavar="N", help="Height. Defaults to the latest certified block.")] = None,
+    asset: Annotated[str | None, Option(metavar="NAME", help="Asset, such as eth.")] = None,
+    epoch: Annotated[int | None, Option(metavar="N", help="Epoch. Defaults to the latest that has ended.")] = None,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
     url: RpcUrl = None,
@@ -76,11 +79,13 @@ def proof(
     fee_balance  An account's fee balance           --address
     message      A rollup sent a message            --rollup --id
     verdict      Executors signed a verdict         --rollup --id
+    solvency     A balance is backed by the supply  --address --asset
     """
     if kind not in PROOF_OPTIONS:
         raise CommandError(f"unknown proof kind {kind!r}; choose from {', '.join(PROOF_OPTIONS)}")
     required, optional = PROOF_OPTIONS[kind]
-    options = {"id": item_id, "rollup": rollup, "key": key, "address": address, "channel": channel, "height": height}
+    options = {"id": item_id, "rollup": rollup, "key": key, "channel": channel, "height": height}
+    options |= {"address": address and address.lower(), "asset": asset, "epoch": epoch}
     for name, value in options.items():
         if value is None and name in required:
             raise CommandError(f"`proof {kind}` requires --{name}")
@@ -89,7 +94,8 @@ def proof(
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     response = call_node(url, "seq_getProof", request)
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
-    print_result({"kind": kind, **{name: proven[name] for name in response if name in proven}, **saved}, as_json)
+    shown = (*response, "epoch", "balances", "total") if kind == "solvency" else response
+    print_result({"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}, as_json)
 
 
 def _verify_and_save(

@@ -32,6 +32,7 @@ from sequencer.light import (
     VerifiedList,
     VerifiedMessage,
     VerifiedReceipt,
+    VerifiedSolvency,
     VerifiedState,
     verify_file,
     verify_not_listed,
@@ -91,7 +92,9 @@ def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[s
     if "rollup" in request:
         rollup = read_rollup(request["rollup"], genesis, allow_system=True)
         facts["source" if kind == "message" else "rollup"] = _rollup_name(rollup, genesis)
-    if "address" in request:
+    if kind == "solvency":
+        facts |= {name: request[name] for name in ("address", "asset", "epoch") if name in request}
+    elif "address" in request:
         payer = read_hex(request["address"], "--address", 32, 32)
         key = make_sequence_key(payer, request["channel"]) if kind == "sequence" else make_fee_balance_key(payer)
         facts |= {"proves": "state", "rollup": "system", "key": key}
@@ -211,6 +214,8 @@ def _describe(proof: VerifiedFile, light: LightClient) -> dict[str, object]:
         return {"proves": "absence", "rollups": rollups, "height": proof.height, **certified}
     if isinstance(proof, VerifiedMessage):
         return {"proves": "message", **_describe_message(proof, genesis), **certified}
+    if isinstance(proof, VerifiedSolvency):
+        return {"proves": "solvency", **_describe_solvency(proof, genesis), **certified}
     return {"proves": "state", **_describe_state(proof, genesis), **certified}
 
 
@@ -261,6 +266,18 @@ def _describe_state(proof: VerifiedState, genesis: Genesis) -> dict[str, object]
         "height": proof.height,
         "as_of": format_time(proof.time_ms),
         "resolved_height": proof.resolved_height,
+    }
+
+
+def _describe_solvency(proof: VerifiedSolvency, genesis: Genesis) -> dict[str, object]:
+    return {
+        "address": "0x" + proof.account.hex(),
+        "asset": proof.asset,
+        "balances": {_rollup_name(rollup, genesis): str(claim.amount) for rollup, claim in proof.balances},
+        "payees": {_rollup_name(rollup, genesis): "0x" + claim.payee.hex() for rollup, claim in proof.balances},
+        "total": str(proof.total),
+        "epoch": proof.epoch,
+        "height": proof.height,
     }
 
 

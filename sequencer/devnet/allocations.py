@@ -18,9 +18,9 @@ from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE
 from sequencer.errors import LocalError
 from sequencer.ethereum.state import make_account_key, read_account
 from sequencer.ethereum.transaction import ADDRESS_BYTES
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.execution.vm.registry import has_balances
+from sequencer.types.assets import sum_assets
 from sequencer.types.genesis import Genesis, Rollup
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")

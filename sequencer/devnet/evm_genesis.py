@@ -12,6 +12,7 @@ from sequencer.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, load_co
 from sequencer.ethereum.state import list_account_entries
 from sequencer.ethereum.transaction import get_address
 from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
+from sequencer.types.claims import WITHDRAWALS_ADDRESS
 
 MNEMONIC = "test test test test test test test test test test test junk"
 """The public mnemonic of anvil and Hardhat."""
@@ -37,6 +38,7 @@ def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
     """Return the entries of the preinstalled contracts and, if requested, of the mnemonic's funded accounts."""
     state = dict(list_account_entries(CREATE2_DEPLOYER, code=CREATE2_DEPLOYER_CODE))
     state.update(list_account_entries(MAILBOX_ADDRESS, code=load_contract("Mailbox").deployed_bytecode))
+    state.update(list_account_entries(WITHDRAWALS_ADDRESS, code=load_contract("Withdrawals").deployed_bytecode))
     for index in range(ACCOUNT_COUNT if has_public_keys else 0):
         state.update(list_account_entries(get_address(derive_key(index)), ACCOUNT_BALANCE))
     return state

@@ -10,6 +10,7 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
     lists          All items of a rollup in a block, or their absence.
     data           The entries that a data rollup published at a height. These proofs are streamed, not files.
     state          The value of a state key, or a message in a rollup's outbox.
+    solvency       An account's balances, and the total of all claims on an asset.
     certificates   An attestation by the executors of an external rollup.
     evidence       A validator's misbehaviour.
     client         The light client, which follows committee changes.
@@ -31,8 +32,10 @@ from sequencer.light.client import ForkError, LightClient, TrustExpiredError
 from sequencer.light.evidence import EvidenceSummary, describe_evidence, verify_evidence
 from sequencer.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
 from sequencer.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
+from sequencer.light.solvency import VerifiedSolvency, verify_solvency
 from sequencer.light.state import VerifiedMessage, VerifiedState, verify_message, verify_state_proof
 from sequencer.light.trust import TrustedEpoch
+from sequencer.state.solvency_proof import SOLVENCY_PROOF_FORMAT
 from sequencer.state.state_proof import STATE_PROOF_FORMAT
 from sequencer.types.committee import CommitteeSource
 from sequencer.types.evidence import EVIDENCE_FORMAT
@@ -60,6 +63,7 @@ __all__ = [
     "VerifiedList",
     "VerifiedMessage",
     "VerifiedReceipt",
+    "VerifiedSolvency",
     "VerifiedState",
     "describe_evidence",
     "verify_absence",
@@ -71,6 +75,7 @@ __all__ = [
     "verify_message",
     "verify_not_listed",
     "verify_receipt",
+    "verify_solvency",
     "verify_state_proof",
     "verify_trusted",
 ]
@@ -82,6 +87,7 @@ VerifiedFile: TypeAlias = (
     | VerifiedAbsence
     | VerifiedState
     | VerifiedMessage
+    | VerifiedSolvency
     | VerifiedCertificate
     | EvidenceSummary
 )
@@ -96,6 +102,7 @@ _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     ABSENCE_FORMAT: verify_absence,
     STATE_PROOF_FORMAT: verify_state_proof,
     MESSAGE_FORMAT: verify_message,
+    SOLVENCY_PROOF_FORMAT: verify_solvency,
     CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),
     EVIDENCE_FORMAT: verify_evidence,
 }

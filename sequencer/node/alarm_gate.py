@@ -13,8 +13,10 @@ from typing import Any, TypeVar, cast
 
 from sequencer.rpc.backend import UnavailableError
 
-OPEN_DURING_ALARM = frozenset({"get_status", "get_evidence", "get_committee", "list_votes", "get_dev_accounts"})
-"""The methods that do not return results of execution. Operators need them to diagnose the alarm."""
+OPEN_DURING_ALARM = frozenset(
+    {"get_status", "get_evidence", "get_committee", "list_votes", "get_dev_accounts", "list_claim_epochs", "get_claims"}
+)
+"""Operators need these methods to diagnose the alarm, and users to exit. The L1 contract checks every claim."""
 _Backend = TypeVar("_Backend")
 
 

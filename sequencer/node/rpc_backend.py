@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from sequencer.execution.vm.interface import LegFailure
     from sequencer.replica.replica import Replica
     from sequencer.store.block_reader import BlockReader, TransactionRow
+    from sequencer.types.claims import EpochClaims
     from sequencer.types.commitment import CommitmentCertificate
     from sequencer.types.committee import Committee, Validator
     from sequencer.types.cross_rollup import MessageDelivery
@@ -330,6 +331,12 @@ class NodeBackend:
 
     async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
         return await self._read(self._reader.epoch_changes.get_range, first, count, max_bytes)
+
+    async def list_claim_epochs(self) -> Sequence[Epoch]:
+        return await self._read(self._reader.claims.list_epochs)
+
+    async def get_claims(self, epoch: Epoch) -> tuple[EpochClaims | None, EpochChange | None]:
+        return await self._read(lambda: (self._reader.claims.get(epoch), self._reader.epoch_changes.get(epoch)))
 
     def list_votes(self) -> list[ViewVotes]:
         return self._replica.list_votes()

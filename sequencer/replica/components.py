@@ -444,7 +444,7 @@ class Components:
     @property
     def alarm(self) -> str | None:
         """The safety violation that made this node stop signing, if any (C2, E2)."""
-        return self._stored_alarm or self.consensus.alarm or self.certifier.alarm
+        return self._stored_alarm or self.consensus.alarm or self.certifier.alarm or self.engine.insolvency
 
     def stop_signing_on_alarm(self) -> None:
         """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""

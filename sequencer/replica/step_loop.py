@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from sequencer.errors import StoreError
+from sequencer.execution.engine.epoch_end import read_payable_epochs
 from sequencer.replica.components import Components
 from sequencer.replica.pipeline import (
     FinishedBlock,
@@ -216,6 +217,7 @@ class StepLoop:
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
         """Persist and index an executed block, notify the components, and save a snapshot if one is due."""
         self._collect(self._components.lanes.output.effects, effects)
+        self._persist_claims(effects)
         effects.append(out.PersistBlock(done.block))
         effects.append(out.StoreExecution(done.executed))
         self._components.certifier.on_executed(done.executed)
@@ -247,6 +249,17 @@ class StepLoop:
         if schedule.is_due(engine):
             schedule.reset(engine)
             effects.append(out.SaveSnapshot(engine.header, engine.capture_snapshot(), engine.commitment))
+
+    def _persist_claims(self, effects: list[out.Effect]) -> None:
+        """Store the claims of a closing block. If they do not add up, stop before signing its commitment (S6)."""
+        engine = self._components.engine
+        if engine.claims is None:
+            return
+        payable = read_payable_epochs(self._components.config.genesis, engine.get_system_value)
+        effects.append(out.PersistClaims(engine.claims, payable))
+        if engine.insolvency is not None:
+            effects.append(out.RaiseAlarm(engine.insolvency))
+            self._components.stop_signing_on_alarm()
 
     def _apply_slowdown(self) -> None:
         """Make fewer, larger batches and blocks while execution queues, to spend less on fixed costs (L1, P4)."""

@@ -22,6 +22,7 @@ from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx
 from sequencer.rpc.bundle_trace import BundleTrace
+from sequencer.types.claims import EpochClaims
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.committee import Committee
 from sequencer.types.cross_rollup import MessageDelivery
@@ -164,6 +165,12 @@ class RpcBackend(Protocol):
 
     async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
         """Return up to `count` consecutive proofs of epoch changes. All but the first must fit in `max_bytes`."""
+
+    async def list_claim_epochs(self) -> Sequence[Epoch]:
+        """Return the epochs whose claims are stored, in ascending order."""
+
+    async def get_claims(self, epoch: Epoch) -> tuple[EpochClaims | None, EpochChange | None]:
+        """Return an epoch's claims and the proof that it has ended, as far as they are stored."""
 
     def list_votes(self) -> list[ViewVotes]:
         """Return who voted in the latest views, up to the current one."""

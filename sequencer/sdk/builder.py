@@ -24,8 +24,10 @@ from sequencer.types.bundle import (
     MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
     PAY,
+    SET_EXIT,
     SET_KEYS,
     UNBOND,
+    WITHDRAW,
     AccessMode,
     AccessSet,
     Argument,
@@ -151,6 +153,14 @@ class BundleBuilder:
     def add_registration(self, payer: Account | Address, registration: Registration) -> BundleBuilder:
         """Append a system operation that registers the keys and hosts of the payer's validator (K2)."""
         return self.add_system_operation(payer, operation(SET_KEYS, encode(registration)))
+
+    def add_exit_address(self, payer: Account | Address, payee: bytes) -> BundleBuilder:
+        """Append a system operation that names the L1 address to which the payer's ether goes after a freeze (S7)."""
+        return self.add_system_operation(payer, operation(SET_EXIT, payee))
+
+    def add_withdrawal(self, rollup: str, signer: Account | Address, payee: bytes, gwei: int) -> BundleBuilder:
+        """Append a leg that withdraws ether from an embedded built-in rollup to an L1 address (B6)."""
+        return self.add_leg(rollup, signer, [operation(WITHDRAW, payee, gwei)])
 
     def add_system_operation(self, payer: Account | Address, call: Operation) -> BundleBuilder:
         """Append a leg on the system state. It must be the only leg and have no dependencies (A27)."""

@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 import anyio
 
 from sequencer.api import methods
+from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import (
@@ -45,6 +46,7 @@ from sequencer.light import (
     VerifiedList,
     VerifiedMessage,
     VerifiedReceipt,
+    VerifiedSolvency,
     VerifiedState,
     verify_certificate,
     verify_evidence,
@@ -63,12 +65,14 @@ from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import MAX_CHANNEL, Bundle
+from sequencer.types.claims import ClaimProof
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.types.staking import Registration
 
 DEFAULT_FAILOVER_SECONDS = 3.0
+MAX_FETCHED_CLAIMS = 65_536
 POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
 LOSS_EVIDENCE_BLOCKS = 2
@@ -279,6 +283,32 @@ class Client(RpcCaller):
         builder = BundleBuilder(self.genesis).add_registration(account, registration)
         return await self.transact(builder, account, channel=channel)
 
+    async def set_exit(self, account: Account, payee: bytes, *, channel: int = 0) -> VerifiedReceipt:
+        """Name the L1 address that can claim the account's ether after a freeze. Do this before depositing (S7)."""
+        builder = BundleBuilder(self.genesis).add_exit_address(account, payee)
+        return await self.transact(builder, account, channel=channel)
+
+    async def withdraw(
+        self, account: Account, rollup: str, payee: bytes, gwei: int, *, channel: int = 0
+    ) -> VerifiedReceipt:
+        """Withdraw ether to an L1 address. The contract pays it once the current epoch is anchored (B6)."""
+        builder = BundleBuilder(self.genesis).add_withdrawal(rollup, account, payee, gwei)
+        return await self.transact(builder, account, channel=channel)
+
+    async def get_claims(self, payee: bytes, epoch: int | None = None) -> list[ClaimProof]:
+        """Return all claims on ether that an L1 address had at the end of an epoch, by default the latest.
+
+        The proofs are not verified. The contract accepts only those of the epoch of its latest checkpoint (B6, B10).
+        """
+        page = await self.request(methods.GET_CLAIMS, ClaimsParams(payee, epoch))
+        found = list(page.claims)
+        while page.next is not None and len(found) < MAX_FETCHED_CLAIMS and page.claims:
+            page = await self.request(methods.GET_CLAIMS, ClaimsParams(payee, page.epoch, page.next))
+            found += page.claims
+        if page.next is not None:
+            raise LocalError(f"the node lists over {len(found)} claims; read them from its data directory instead")
+        return [each.to_proof() for each in found]
+
     async def transact(
         self,
         builder: BundleBuilder,
@@ -408,6 +438,9 @@ def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, g
             matches = {"rollup": message.source == rollup, "id": message.id == item_id}
         case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictAttestation() as verdict):
             matches = {"rollup": verdict.rollup == rollup, "id": verdict.bundle_id == item_id}
+        case methods.SolvencyProofParams(address, asset, epoch), VerifiedSolvency() as solvency:
+            matches = {"address": solvency.account == address, "asset": solvency.asset == asset}
+            matches["epoch"] = epoch in (None, solvency.epoch)
         case _:
             matches = {"kind": False}
     if (height := getattr(request, "height", None)) is not None:

@@ -45,9 +45,11 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.transport import Endpoint
+from sequencer.types.claims import WITHDRAWALS_ADDRESS
 from sequencer.types.client_bundle import make_client_legs
 from sequencer.types.evm_bundle import EvmBundle, EvmTerms, compute_evm_bundle_id, hash_conditions
 from sequencer.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer.types.inbox import WEI_PER_GWEI
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height
 
@@ -411,6 +413,15 @@ class EvmClient(AsyncResource):
         async with self._nonce_lock:
             await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
         return (await self.wait(item, seconds)).require_commit()
+
+    async def withdraw(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Outcome:
+        """Withdraw ether to an L1 address, by default the sender's. It is payable once the epoch is anchored (B6)."""
+        if not self.client.genesis.l1 or self.get_rollup(rollup).executors:
+            raise LocalError("rollup: ether can be withdrawn only from an embedded rollup in a network with an L1")
+        if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":
+            raise LocalError("rollup: its genesis lacks the Withdrawals contract")
+        data = encode_call("withdraw(address)", payee or get_address(key))
+        return await self.transact(Call(rollup, WITHDRAWALS_ADDRESS, data, key=key, value=gwei * WEI_PER_GWEI))
 
     async def deploy(self, rollup: str | int, initcode: bytes, *, key: bytes, salt: bytes | None = None) -> bytes:
         """Create a contract and return its address. With a 32-byte `salt`, the address is the same on every rollup."""

@@ -34,6 +34,7 @@ MAX_BUCKET_ENTRIES = 8
 BRANCH_WIDTH = 16
 MAX_DEPTH = 64
 """The number of hex digits in a path. Buckets at this depth cannot split."""
+BUCKETS_PER_SCAN_STEP = 128
 KEY_PATH_CACHE_SIZE = 8_192
 """Paths are cached because a transaction accesses the same few keys repeatedly."""
 
@@ -110,6 +111,19 @@ class StateTree:
     def get_entries(self) -> list[StateEntry]:
         """Return all entries in tree order: buckets by path, and each bucket's entries by key."""
         return _gather(self.node)
+
+    def scan(self, prefixes: tuple[str, ...]) -> Iterator[tuple[int, list[StateEntry]]]:
+        """Walk the tree in short steps. Yield the number of entries visited, and those whose key has a prefix."""
+        stack = [self.node]
+        while stack:
+            buckets: list[bytes] = []
+            while stack and len(buckets) < BUCKETS_PER_SCAN_STEP:
+                if isinstance(node := stack.pop(), tuple):
+                    stack += node[:-1]
+                elif node is not EMPTY:
+                    buckets.append(node)
+            entries = list(chain.from_iterable(map(_decode_bucket, buckets)))
+            yield len(entries), [entry for entry in entries if entry[0].startswith(prefixes)]
 
     def iterate_encoded_entries(self) -> Iterator[msgspec.Raw]:
         """Yield the encoding of each entry in tree order."""

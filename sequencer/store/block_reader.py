@@ -21,6 +21,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from sequencer.errors import DecodeError
 from sequencer.ethereum.block import EvmBlock
+from sequencer.store.claims import ClaimReader
 from sequencer.store.encoding import (
     ExecutionView,
     Frame,
@@ -70,12 +71,14 @@ class BlockReader:
         directory: Path,
         index_path: Path,
         epoch_changes: EpochChangeStore,
+        claims: ClaimReader,
         update_index: Callable[[], None],
         is_consistent: Callable[[ExecutedBlock], bool],
     ) -> None:
         """Open the files. Queries first call `update_index`, so that they see every completed write."""
         self.counters: Counter[str] = Counter(records_invalid=0)
         self.epoch_changes = epoch_changes
+        self.claims = claims
         self._update_index = update_index
         self._is_consistent = is_consistent
         self._verified: dict[int, tuple[Height, int]] = {}

@@ -67,6 +67,7 @@ class FrameKind(enum.IntEnum):
     EVIDENCE = 36
     EPOCH_CHANGE = 37
     SNAPSHOT_METADATA = 48
+    CLAIMS = 56
 
 
 class Frame(NamedTuple):

@@ -19,6 +19,7 @@ from sequencer.types.effects import (
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistClaims,
     PersistEpoch,
     PersistEpochChange,
     PersistVote,
@@ -34,7 +35,14 @@ from sequencer.types.primitives import Height
 from sequencer.types.recovery import RecoveredState
 
 PersistEffect: TypeAlias = (
-    PersistVote | PersistBatch | PersistBlock | PersistEpochChange | PersistEpoch | InstallSnapshot | RaiseAlarm
+    PersistVote
+    | PersistBatch
+    | PersistBlock
+    | PersistClaims
+    | PersistEpochChange
+    | PersistEpoch
+    | InstallSnapshot
+    | RaiseAlarm
 )
 """A write that must be durable before any later effect, such as sending a vote, is performed."""
 

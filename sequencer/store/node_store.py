@@ -26,6 +26,7 @@ from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.light.follower import MAX_RECENT_EPOCHS
 from sequencer.store.block_reader import BlockReader
 from sequencer.store.block_store import BlockStore, StoredValue
+from sequencer.store.claims import ClaimStore
 from sequencer.store.disk import Disk, wrap_os_errors
 from sequencer.store.encoding import VoteLogPosition
 from sequencer.store.epoch_changes import EpochChangeStore
@@ -53,6 +54,7 @@ from sequencer.types.effects import (
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistClaims,
     PersistEpoch,
     PersistEpochChange,
     PersistVote,
@@ -139,10 +141,12 @@ class NodeStore:
             self._snapshots = SnapshotStore(home / "snapshots", disk)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
+            self._claims = ClaimStore(home, disk)
             self.reader = BlockReader(
                 self._blocks.directory,
                 self._blocks.index_path,
                 self._epoch_changes,
+                self._claims,
                 self._blocks.update_index,
                 is_consistent,
             )
@@ -298,6 +302,8 @@ class NodeStore:
                 case PersistBlock(block):
                     values.append(block)
                     self._update_mark(block)
+                case PersistClaims():  # A snapshot may later spare the node from executing the block again.
+                    self._claims.save(effect)
                 case StoreExecution(executed):
                     values.append(executed)
                 case StoreCommitmentCertificate(certificate):

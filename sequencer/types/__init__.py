@@ -5,6 +5,7 @@ Network definition:
     parameters      Protocol limits and configurable constants.
     committee       Validators, quorums and the leader schedule.
     genesis         The initial validators, rollups and balances.
+    assets          The state keys that hold assets.
     signing         Signed byte strings and signer bitmaps.
 
 Items, the entries of the ordered log:

@@ -52,6 +52,11 @@ SET_KEYS = "set_keys"
 ACCUSE = "accuse"
 """The system operation accuse(offence), which slashes a validator that has equivocated (K3)."""
 
+SET_EXIT = "set_exit"
+"""The system operation set_exit(payee), which registers the L1 address that may claim the account's ether (S7)."""
+
+WITHDRAW = "withdraw"
+"""The operation withdraw(payee, amount), which moves ether to the L1 (B6)."""
 SEND = "send"
 """The operation that creates a cross-rollup message (A19)."""
 

@@ -7,6 +7,9 @@ SHA-256, because the settlement contract on the L1 verifies the same paths for e
 from __future__ import annotations
 
 import enum
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterator
 from hashlib import sha256
 from typing import Annotated, NamedTuple, TypeAlias
 
@@ -14,16 +17,22 @@ from msgspec import Meta
 
 from sequencer.codec import U64, U64_MAX, WireStruct
 from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.crypto.merkle import MAX_PATH_LENGTH
+from sequencer.crypto.merkle import MAX_PATH_LENGTH, compute_root
+from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import ETHER
 from sequencer.types.l1 import L1Address
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.types.primitives import Digest, Epoch, Height, RollupId
 
-ETHER = "eth"
-"""The asset that the settlement contract holds. It is counted in gwei."""
+CLAIM_BYTES = 69
+_PAYEE_OFFSET = 33
+EXIT_PREFIX = "exit/"
+"""The system key `exit/<hex account>` holds the L1 address that the account has registered with `set_exit` (S7)."""
+WITHDRAWALS_ADDRESS = (0xB0D3).to_bytes(20)
+"""The address of the `Withdrawals` contract on EVM rollups (B6)."""
 NO_PAYEE = bytes(20)
 """The payee of a claim for which neither an exit address nor a recovery address exists."""
 
-Asset: TypeAlias = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9]{1,16}\Z")]
+Asset: TypeAlias = Annotated[str, Meta(max_length=16)]
 
 
 class ClaimKind(enum.IntEnum):
@@ -94,6 +103,78 @@ class ClaimProof(WireStruct, frozen=True):
             sibling = SumNode(digest, total)
             node = join_nodes(sibling, node) if is_left else join_nodes(node, sibling)
         return node
+
+
+class AssetClaims(WireStruct, frozen=True):
+    """The sum tree of one asset."""
+
+    asset: Asset
+    root: Digest
+    total: U64
+    subtotals: Annotated[tuple[U64, ...], Meta(min_length=len(ClaimKind), max_length=len(ClaimKind))]
+    """The total of each `ClaimKind`."""
+    leaves: bytes
+    """The encoded claims in ascending order."""
+    subtree_roots: bytes
+    """The inner nodes from which `SumTree` builds paths quickly."""
+
+    @property
+    def count(self) -> int:
+        """The number of claims."""
+        return len(self.leaves) // CLAIM_BYTES
+
+    def find(self, kind: ClaimKind, claim_id: Digest) -> int | None:
+        """Return the index of a claim, or None if there is no such claim."""
+        prefix = kind.to_bytes(1) + claim_id
+        starts = range(0, len(self.leaves), CLAIM_BYTES)
+        index = bisect_left(starts, prefix, key=lambda start: self.leaves[start : start + _PAYEE_OFFSET])
+        return index if self.leaves.startswith(prefix, index * CLAIM_BYTES) else None
+
+    def find_payable(self, payee: bytes, start: int = 0) -> Iterator[int]:
+        """Yield the indices, from `start` on, of the claims with this payee."""
+        while start < self.count and (position := self.leaves.find(payee, start * CLAIM_BYTES + _PAYEE_OFFSET)) >= 0:
+            index, offset = divmod(position - _PAYEE_OFFSET, CLAIM_BYTES)
+            if offset == 0:
+                yield index
+            start = index + 1
+
+
+class EpochClaims(WireStruct, frozen=True):
+    """All that a node needs to prove the claims of an epoch, apart from the certificate of its closing block."""
+
+    epoch: Epoch
+    height: Height
+    assets: tuple[AssetClaims, ...]
+    """Sorted by asset."""
+    deposits_proof: bytes
+    """An encoded `KeyProof` of the system key `ether_deposited` at `height`."""
+
+    def get_asset(self, asset: str) -> AssetClaims | None:
+        """Return the claims on an asset, or None if the network has no such asset."""
+        return next((each for each in self.assets if each.asset == asset), None)
+
+
+def encode_asset_entry(asset: str, root: SumNode) -> bytes:
+    """Return an element of the Merkle list under `claims_root` (S5)."""
+    return root.digest + root.total.to_bytes(16) + asset.encode()
+
+
+def list_asset_entries(assets: tuple[AssetClaims, ...]) -> list[bytes]:
+    """Return all elements of that list."""
+    return [encode_asset_entry(each.asset, SumNode(each.root, each.total)) for each in assets]
+
+
+def compute_claims_root(assets: tuple[AssetClaims, ...]) -> Digest:
+    """Return a closing block's `claims_root`, which is not zero even if there are no assets."""
+    return compute_root(list_asset_entries(assets))
+
+
+def compute_supplies(genesis: Genesis, ether_deposited: int) -> Counter[str]:
+    """Return the total that the claims on each asset must have. With an L1, ether is listed even at zero (S6)."""
+    supplies = Counter(genesis.supplies)
+    if genesis.l1 is not None:
+        supplies[ETHER] += ether_deposited
+    return supplies
 
 
 def join_nodes(left: SumNode, right: SumNode) -> SumNode:

@@ -18,6 +18,7 @@ from typing import SupportsBytes, TypeAlias, TypeVar
 from sequencer.types.attestation import ExecutorVote
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.claims import EpochClaims
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.epoch_change import EpochChange, Membership
 from sequencer.types.evidence import Evidence
@@ -73,6 +74,15 @@ class PersistBlock:
     """Write a finalized block durably, together with any of its batches that are not yet stored."""
 
     block: FinalizedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class PersistClaims:
+    """Write a closing block's claims durably, no later than the block itself, and prune older ones (S9)."""
+
+    claims: EpochClaims
+    payable: range
+    """The epochs whose claims the L1 contract pays now or may pay later."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -278,6 +288,7 @@ Effect: TypeAlias = (
     | PersistVote
     | PersistBatch
     | PersistBlock
+    | PersistClaims
     | PersistEpochChange
     | PersistEpoch
     | UpdateMembership

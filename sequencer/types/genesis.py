@@ -19,6 +19,7 @@ from sequencer.codec import U32_MAX, U64, WireStruct, check_size, convert, decod
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.errors import DecodeError, LocalError, UnknownEpochError
+from sequencer.types.assets import sum_assets
 from sequencer.types.block import BlockHeader, make_genesis_header
 from sequencer.types.bundle import MAX_DECIDE_WITHIN, StateKey, StoredValue
 from sequencer.types.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
@@ -254,6 +255,11 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def header(self) -> BlockHeader:
         """The block at height 0, which is final by definition."""
         return make_genesis_header(0, self.chain_id, self.time_ms, len(self.validators))
+
+    @cached_property
+    def supplies(self) -> Mapping[str, int]:
+        """The initial amount of each asset on all rollups together."""
+        return sum_assets(entry for rollup in self.rollups for entry in rollup.state)
 
     @cached_property
     def item_rules(self) -> ItemRules:

@@ -35,6 +35,7 @@ class Tag(bytes, enum.Enum):
     STATE_NODE = b"ssq-snod"
     STATE_KEY = b"ssq-skey"
     SNAPSHOT_CHUNK = b"ssq-snap"
+    CLAIM = b"ssq-clam"
 
 
 def hash_tagged(tag: Tag, *parts: bytes | int) -> bytes:

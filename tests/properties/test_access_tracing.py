@@ -12,20 +12,23 @@ from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer.simulation.reference import translate
 from sequencer.state.state_tree import build_tree
 from sequencer.types.bundle import Argument, Operation, OutputReference
+from sequencer.types.l1 import L1Config
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import Genesis
-from tests.support.execution import BETA, BOB, GENESIS, EngineHarness, make_leg
+from tests.support.execution import ALICE, BETA, BOB, GENESIS, EngineHarness, make_leg
 
 VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
 
 
 @pytest.mark.parametrize("name", BUILTIN_VMS["amm"].operations)
 def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
-    vm = make_vm_factories(GENESIS)[BETA](build_tree(GENESIS.get_rollup(BETA).state))
+    state = build_tree([*GENESIS.get_rollup(BETA).state, (f"balance/eth/{ALICE.hex()}", 10)])
+    vm = make_vm_factories(replace(GENESIS, l1=L1Config(1, bytes(20))))[BETA](state)
+    values = (*VALUES[:4], bytes(20), b"p" * 20, BOB) if name == "withdraw" else VALUES
     chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(translate(GENESIS, Genesis)), 0
-    for arguments in (each for count in range(5) for each in product(VALUES, repeat=count)):
+    for arguments in (each for count in range(5) for each in product(values, repeat=count)):
         leg = make_leg(BETA, Operation(name, arguments))
         traced = vm.trace_access(leg)
         assert traced is not None

@@ -29,6 +29,7 @@ from sequencer.rpc.backend import (
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Condition, Leg, Operation
+from sequencer.types.claims import EpochClaims
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.committee import Committee
 from sequencer.types.cross_rollup import MessageDelivery
@@ -143,6 +144,7 @@ class InMemoryBackend:
         self.records: list[BlockRecord] = []
         self.items: list[tuple[bytes, ...]] = []
         self.evidence: tuple[Evidence, ...] = ()
+        self.claims: dict[int, tuple[EpochClaims, EpochChange | None]] = {}
         self.submissions = 0
         self.oldest_height = 1
         self.is_stuck = False
@@ -354,6 +356,12 @@ class InMemoryBackend:
 
     def list_votes(self) -> list[ViewVotes]:
         return [ViewVotes(1, {VoteKind.NULLIFY: {2, 0, 1}, VoteKind.NOTARIZE: {3}}, {VoteKind.NULLIFY}), ViewVotes(2)]
+
+    async def list_claim_epochs(self) -> Sequence[int]:
+        return sorted(self.claims)
+
+    async def get_claims(self, epoch: int) -> tuple[EpochClaims | None, EpochChange | None]:
+        return self.claims.get(epoch, (None, None))
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         return self.evidence

@@ -19,6 +19,7 @@ from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
 from sequencer.execution.staking.committees import ReadState
 from sequencer.state.journal import Journal
 from sequencer.types import inbox
+from sequencer.types.assets import make_withdrawn_key
 from sequencer.types.committee import Committee
 from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Freeze
 from sequencer.types.item import CertifiedSegment
@@ -70,7 +71,7 @@ def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
 def return_deposit(system: Journal, deposit: Deposit) -> None:
     """Let the sender of a deposit with a bad destination withdraw it (B5)."""
     checkpoint = system.checkpoint()
-    system.add(f"withdrawn/{deposit.sender.hex()}", deposit.gwei)
+    system.add(make_withdrawn_key(deposit.sender), deposit.gwei)
     system.add(STATE_BYTES_KEY, sum(system.list_growth_since(checkpoint)))
 
 

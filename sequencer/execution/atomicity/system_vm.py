@@ -18,8 +18,10 @@ from sequencer.execution.vm.builtin.context import (
     parse_amount,
 )
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
+from sequencer.execution.vm.builtin.withdrawal import parse_payee
 from sequencer.state.journal import Journal
-from sequencer.types.bundle import PAY
+from sequencer.types.bundle import PAY, SET_EXIT
+from sequencer.types.claims import EXIT_PREFIX
 
 
 def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
@@ -34,11 +36,17 @@ def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
         context.set(target, context.get_amount(target) + amount)
 
 
+def set_exit(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`set_exit(payee)` names the L1 address that the signer's claims are paid to after a freeze (S7)."""
+    expect_count(arguments, 1)
+    context.set(EXIT_PREFIX + context.signer.hex(), parse_payee(arguments, 0))
+
+
 class SystemVM(BuiltinVM):
     """Runs system operations on the journal in which the coordinator also records fees and sequence numbers."""
 
     def __init__(self, system: Journal, staking: StakingRules) -> None:
-        super().__init__({PAY: pay, **make_stake_operations(staking)}, (), system.base)
+        super().__init__({PAY: pay, SET_EXIT: set_exit, **make_stake_operations(staking)}, (), system.base)
         self._journal = system
 
     def get_growth_since(self, checkpoint: int) -> int:

@@ -9,13 +9,13 @@ earlier bundles or for a certificate of a rollup's result.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 
-from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.inbox import admit_segment
+from sequencer.execution.engine.claims import Assignment, assign_claims
 from sequencer.execution.engine.commitments import BlockLeaves
-from sequencer.execution.engine.epoch_end import end_epoch
+from sequencer.execution.engine.epoch_end import end_epoch, record_ether_claims
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.vm.evm.execution import GAS_PER_SLICE, Sliced
 from sequencer.execution.vm.interface import VM, BlockContext
@@ -34,6 +34,8 @@ WRITES_PER_WORK = 8
 """The number of written keys that a step hashes per unit of its budget."""
 OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
+CLAIMS_PER_WORK = 32
+"""The number of state entries or claims that a closing block processes per unit of a step's budget."""
 WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
 """The work of one slice of an item that can pause."""
 
@@ -43,6 +45,7 @@ class BlockRun:
 
     def __init__(
         self,
+        genesis: Genesis,
         coordinator: Coordinator,
         outboxes: OutboxTracker,
         states: Mapping[RollupId, StateTree],
@@ -55,7 +58,10 @@ class BlockRun:
         self.states = dict(states)
         """The state of each namespace as of the last flush."""
         self.leaves = BlockLeaves()
-        self.claims_root = ZERO_DIGEST
+        self.claims: Assignment | None = None
+        """The claims on all assets, once a closing block is done."""
+        self._assigning = self._assign_claims() if header.is_closing else None
+        self._genesis = genesis
         self.results: list[ItemResult] = []
         self._coordinator = coordinator
         self._outboxes = outboxes
@@ -90,6 +96,11 @@ class BlockRun:
                 remaining -= self._flush(self._due_flushes.pop()) // WRITES_PER_WORK
             elif not self._is_executed:
                 remaining -= self._execute(remaining)
+            elif self._assigning is not None:
+                try:
+                    remaining -= next(self._assigning) // CLAIMS_PER_WORK
+                except StopIteration as finished:
+                    self.claims, self._assigning = finished.value, None
             else:
                 self.is_done = self.leaves.hash_outcomes(remaining * OUTCOMES_PER_WORK)
                 return
@@ -152,7 +163,12 @@ class BlockRun:
         self._items = (*self._items[: index + 1], *certified.items, *self._items[index + 1 :])
         return ItemResult(index, item_id, Status.COMMIT, "", 0)
 
-    def end(self, genesis: Genesis) -> None:
+    def _assign_claims(self) -> Generator[int, None, Assignment]:
+        for namespace in (SYSTEM_NAMESPACE, *self.vms):
+            self._flush(namespace)
+        return (yield from assign_claims(self._genesis, self.states, self._coordinator.get_pending_records()))
+
+    def end(self) -> None:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""
         while not self.is_done:
             self.step(WORK_PER_FLUSH)
@@ -161,8 +177,9 @@ class BlockRun:
             self._flush(rollup)
         self._outboxes.close_height(self.header.height, self._system)
         self._flush(SYSTEM_NAMESPACE)
-        if self.header.is_closing:
-            self.claims_root = end_epoch(genesis, self.header, self._system, self.states)
+        if self.claims is not None:
+            end_epoch(self._genesis, self.header, self._system)
+            record_ether_claims(self._genesis, self._system, self.claims.assets)
             self._flush(SYSTEM_NAMESPACE)
 
     def _flush(self, namespace: RollupId) -> int:

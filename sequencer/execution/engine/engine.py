@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.errors import LocalError
 from sequencer.ethereum.block import EvmBlock
 from sequencer.execution.atomicity import system_state
@@ -53,10 +54,12 @@ from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.attestation import Attestation
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
+from sequencer.types.claims import EpochClaims, compute_claims_root
 from sequencer.types.commitment import is_checkpoint_block
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
+from sequencer.types.inbox import ETHER_DEPOSITED_KEY
 from sequencer.types.item import CheckedItem
 from sequencer.types.l1 import BridgeState
 from sequencer.types.leaves import ExecutionEntry
@@ -186,6 +189,10 @@ class ExecutionEngine(ExecutedState):
         self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
         self._client_disputes: list[Dispute] = []
         self._run: BlockRun | None = None
+        self.claims: EpochClaims | None = None
+        """The claims of the latest block if it closes an epoch, unless the engine was restored at that block."""
+        self.insolvency: str | None = None
+        """Why the claims of a closing block did not add up, if that has ever happened (S6)."""
         self._coordinator = self._make_coordinator()
         self._coordinator.resume()
         self._scratch_height = self.height
@@ -278,7 +285,9 @@ class ExecutionEngine(ExecutedState):
         if header.height != self.height + 1 or header.parent_digest != self.header.get_base(len(header.cut)).digest:
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
         states, vms = self._latest.states, self.create_vms()
-        self._run = BlockRun(self._coordinator, self.outboxes, states, vms, header, items, self.committees)
+        self._run = BlockRun(
+            self._genesis, self._coordinator, self.outboxes, states, vms, header, items, self.committees
+        )
         self._backlog_work = self._coordinator.get_unresolved_work()
 
     def step(self, max_work: int) -> bool:
@@ -292,7 +301,7 @@ class ExecutionEngine(ExecutedState):
         run = self._get_run()
         if not run.has_all_items:
             raise LocalError(f"height {run.header.height} has items that were not applied")
-        run.end(self._genesis)
+        run.end()
         outcomes = run.leaves.get_outcomes()
         sealed = {rollup: vm.sealed for rollup, vm in self._coordinator.evm.vms.items() if vm.sealed is not None}
         version = self._make_version(run, sealed)
@@ -308,7 +317,11 @@ class ExecutionEngine(ExecutedState):
         )
         decided = self._coordinator.decided
         self._advance(version, DecidedHeight(version.commitment, outcomes), decided)
-        self._run = None
+        self._run = self.claims = None
+        if run.claims is not None:
+            deposits = self.prove_state(self.height, SYSTEM_NAMESPACE, ETHER_DEPOSITED_KEY)
+            self.claims = EpochClaims(run.header.epoch, self.height, run.claims.assets, deposits)
+            self.insolvency = self.insolvency or run.claims.insolvency
         namespaces, results = run.leaves.get_namespaces(), tuple(run.results)
         decisions = tuple([each.decision for each in decided])
         return ExecutedBlock(
@@ -344,7 +357,7 @@ class ExecutionEngine(ExecutedState):
             run.leaves.compute_outcome_root(),
             entries,
             self.committees,
-            run.claims_root,
+            ZERO_DIGEST if run.claims is None else compute_claims_root(run.claims.assets),
         )
         local_entries = {rollup: entry for rollup, entry in computed.items() if rollup in self._external_rollups}
         return StateVersion(run.header, commitment, entries, states, pending, local_entries)

@@ -2,30 +2,46 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.merkle import compute_root
+from sequencer.codec import U64_MAX, decode, encode
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
 from sequencer.execution.staking.committees import ReadState, record_epoch_end
 from sequencer.execution.staking.election import elect
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
+from sequencer.types.claims import AssetClaims, SumNode
 from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
 from sequencer.types.l1 import BridgeState
-from sequencer.types.primitives import Digest, RollupId
+
+ETHER_CLAIMS_KEY = "ether_claims"
+"""The root of the latest ether tree, which a node that restarts from a snapshot still needs for the L1 checkpoint."""
 
 
-def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal, states: Mapping[RollupId, StateTree]) -> Digest:
-    """Elect the committee after the next one, and return the block's `claims_root`, which is never zero."""
+def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal) -> None:
+    """Elect the committee after the next one."""
     record_epoch_end(system, closing, elect(system, genesis, closing))
     pay_out_unbonded(system, closing.time_ms, get_staking_rules(genesis))
-    return compute_root(())
+
+
+def record_ether_claims(genesis: Genesis, system: Journal, assets: tuple[AssetClaims, ...]) -> None:
+    """Record the root of the ether tree in a network with an L1 (S5)."""
+    for each in assets:
+        if each.asset == ETHER and genesis.l1 is not None:
+            system.set(ETHER_CLAIMS_KEY, encode(SumNode(each.root, each.total)))
+
+
+def read_payable_epochs(genesis: Genesis, read: ReadState) -> range:
+    """Return the epochs whose claims the contract pays now or may pay later (B10)."""
+    anchored = int(read(ANCHORED_EPOCHS_KEY) or 0)
+    if genesis.l1 is None:
+        return range(0)
+    return range(max(anchored - 1, 0), anchored if read(BRIDGE_FROZEN_KEY) else U64_MAX)
 
 
 def read_bridge_state(read: ReadState) -> BridgeState:
     """Return the state that the L1 checkpoint of the latest closing block reports (B1)."""
-    return BridgeState(ZERO_DIGEST, 0, *read_inbox_position(read))
+    recorded = read(ETHER_CLAIMS_KEY)
+    assert isinstance(recorded, bytes)
+    return BridgeState(*decode(recorded, SumNode, ETHER_CLAIMS_KEY), *read_inbox_position(read))

@@ -26,9 +26,9 @@ from sequencer.execution.messaging.deliveries import (
     record_outbox_root,
 )
 from sequencer.execution.messaging.reserves import make_reserve_key
-from sequencer.execution.vm.builtin.context import OUTBOX_PREFIX
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree, Writes
+from sequencer.types.assets import OUTBOX_PREFIX
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.leaves import MerklePath
 from sequencer.types.outcome import Rejection

@@ -15,19 +15,21 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping
 
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.interface import Outputs
 from sequencer.state.journal import Journal
+from sequencer.types.assets import sum_assets
 from sequencer.types.bundle import Bundle, OutputReference
 from sequencer.types.bundle_checks import BURN, MINT, get_asset_and_amount
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import RollupId, StateValue
 
+RESERVE_PREFIX = "reserve/"
+
 
 def make_reserve_key(rollup: RollupId, asset: str) -> str:
     """Return the system key of a rollup's reserve of one asset."""
-    return f"reserve/{rollup}/{asset}"
+    return f"{RESERVE_PREFIX}{rollup}/{asset}"
 
 
 def make_in_transit_key(asset: str) -> str:

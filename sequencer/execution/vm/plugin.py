@@ -13,9 +13,7 @@ from functools import partial
 
 from sequencer.codec import U64_MAX, decode
 from sequencer.execution.vm.builtin import transfer
-from sequencer.execution.vm.builtin.assets import BALANCE_PREFIX, POOL_PREFIX, sum_assets
 from sequencer.execution.vm.builtin.context import (
-    OUTBOX_PREFIX,
     LegContext,
     OperationFunction,
     OperationTable,
@@ -26,6 +24,7 @@ from sequencer.execution.vm.builtin.context import (
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
 from sequencer.execution.vm.interface import VM, BlockContext, LegFailure, Outputs
 from sequencer.state.state_tree import StateTree, Writes
+from sequencer.types.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, sum_assets
 from sequencer.types.bundle import (
     MAX_ACCESS_KEYS_PER_LEG,
     MAX_VALUE_BYTES,

@@ -9,23 +9,25 @@ from collections.abc import Collection, Mapping
 from functools import partial
 
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin import amm, key_value, transfer
+from sequencer.execution.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
 from sequencer.execution.vm.client import make_client_factory
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.evm.vm import make_evm_factory
 from sequencer.execution.vm.interface import VMFactory
 from sequencer.execution.vm.plugin import CheckedVM, TableVM, check_operations
+from sequencer.types.bundle import WITHDRAW
 from sequencer.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.types.primitives import RollupId
 
+_LEDGER_OPERATIONS = {**key_value.OPERATIONS, **transfer.OPERATIONS, **withdrawal.OPERATIONS}
 BUILTIN_VMS: Mapping[str, VMDefinition] = {
-    "amm": VMDefinition(operations={**key_value.OPERATIONS, **transfer.OPERATIONS, **amm.OPERATIONS}),
+    "amm": VMDefinition(operations={**_LEDGER_OPERATIONS, **amm.OPERATIONS}),
     ANVIL_VM: VMDefinition(make_factory=make_client_factory),
     DATA_VM: VMDefinition(),  # Validators order the entries of a data leg and never interpret them (A22).
     EVM_VM: VMDefinition(make_factory=make_evm_factory),
     "key_value": VMDefinition(operations=key_value.OPERATIONS),
-    "transfer": VMDefinition(operations={**key_value.OPERATIONS, **transfer.OPERATIONS}),
+    "transfer": VMDefinition(operations=_LEDGER_OPERATIONS),
 }
 
 
@@ -60,7 +62,10 @@ def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) 
     if definition.make_factory is not None:
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:
-        factory = partial(BuiltinVM, definition.operations, destinations)
+        operations = definition.operations
+        if WITHDRAW in operations and (genesis.l1 is None or rollup.kind is RollupKind.EXTERNAL):
+            operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
+        factory = partial(BuiltinVM, operations, destinations)
     else:
         factory = partial(TableVM, check_operations(definition.operations), definition.dynamic_operations, destinations)
     return factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))

@@ -25,6 +25,7 @@ from sequencer.execution.proofs import (
 from sequencer.rpc.backend import BlockRecord
 from sequencer.rpc.dispatch import CallContext
 from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, raise_not_found
+from sequencer.rpc.methods.claims import prove_solvency
 from sequencer.state.state_proof import KeyProof
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.types.bundle import MAX_DECIDE_WITHIN
@@ -73,6 +74,8 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
             return await _prove_list(call, namespace, await _choose_height(call, params.height))
         case methods.MessageProofParams():
             return await _prove_message(call, read_rollup(params.rollup, genesis), params.id)
+        case methods.SolvencyProofParams():
+            return await prove_solvency(call, params)
         case methods.VerdictProofParams():
             return await _prove_verdict(call, read_rollup(params.rollup, genesis), params.id)
 

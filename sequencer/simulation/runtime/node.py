@@ -40,6 +40,7 @@ from sequencer.types.effects import (
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistClaims,
     PersistEpoch,
     PersistEpochChange,
     PersistVote,
@@ -80,7 +81,7 @@ SYNC_US = (300, 3 * MILLISECOND)
 MAX_CHECK_US = 5 * MILLISECOND
 """The longest time that the simulated worker threads need to validate items."""
 
-_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistEpochChange, PersistEpoch})
+_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistClaims, PersistEpochChange, PersistEpoch})
 """The effects that need no further action after the sync."""
 _PERSIST = _RECORDS | {InstallSnapshot}
 

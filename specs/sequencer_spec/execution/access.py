@@ -54,6 +54,8 @@ def _list_keys(name: str, arguments: list[Any], signer: str) -> list[str]:
             return [f"balance/{asset}/{owner}" for owner in owners]
         case ("burn", [asset, _]) | ("send", [_, asset, _, _]) if name == "burn" or len(arguments[2]) == 32:
             return [f"balance/{asset}/{signer}"]
+        case "withdraw", [payee, _]:
+            return [f"balance/eth/{signer}", f"withdrawn/{payee.hex()}"]
         case "swap" | "add_liquidity", [first, second, *_] if first != second:
             pool = "-".join(sorted((first, second)))
             return [key for asset in (first, second) for key in (f"pool/{pool}/{asset}", f"balance/{asset}/{signer}")]

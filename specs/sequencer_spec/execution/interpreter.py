@@ -20,7 +20,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from sequencer_spec.claims import ETHER, compute_sum_root
+from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.claims import Assignment, assign_claims
 from sequencer_spec.execution.entry import LogEntry, find_parents
 from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
@@ -39,7 +42,6 @@ from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
 from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking
 from sequencer_spec.execution.vm import BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.merkle import compute_root
 from sequencer_spec.types.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
@@ -96,6 +98,10 @@ class Interpreter:
         self.reserves = Reserves(genesis)
         self.epochs = Epochs(genesis)
         self.staking = Staking(genesis)
+        self.claims: Assignment | None = None
+        """The claims of the latest closing block."""
+        self.bridge: State = {}
+        """The exit addresses and the root of the latest ether tree, by system key (S5, S7)."""
         self.claims_root: Digest = ZERO_DIGEST
         """That of the latest block, which is zero unless the block closes its epoch."""
         self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
@@ -145,7 +151,7 @@ class Interpreter:
     @property
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
-        state: State = {"state_bytes": self.state_bytes, **self.reserves.entries}
+        state: State = {"state_bytes": self.state_bytes, **self.reserves.entries, **self.bridge}
         state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
@@ -208,7 +214,11 @@ class Interpreter:
 
     def _commit_to_claims(self) -> Digest:
         """Return the claims root of the closing block, which is never zero."""
-        return compute_root([])
+        deliveries = [entry.message for entry in self.undecided if entry.message is not None]
+        self.claims = assign_claims(self.genesis, self.system_state, self.states, deliveries)
+        if self.genesis.l1 is not None:
+            self.bridge["ether_claims"] = encode(compute_sum_root(self.claims.claims[ETHER]))
+        return self.claims.root
 
     def apply_item(self, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
         """Apply the block's next item, decide whatever it makes decidable, and return its status at that point."""
@@ -240,35 +250,39 @@ class Interpreter:
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
         self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
-        reason, staking, balances, burned = self._run_system_operation(block, bundle)
+        reason, staking, balances, burned, exits = self._run_system_operation(block, bundle)
         growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
+        growth += measure(self.bridge | exits) - measure(self.bridge)
         state_fee = self.parameters.fee_per_state_byte * growth
         reason = f"NO:system:{reason}" if reason else self._check_room(growth)
         if not reason and balances[bundle.payer] < state_fee:
             reason = "STATE_UNFUNDED"
         if not reason:
             self._commit_system_change(staking, balances, burned, growth)
+            self.bridge |= exits
             entry.state_fee = state_fee
         self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
         return self._get_result(entry, "")
 
     def _run_system_operation(
         self, block: BlockPosition, bundle: Bundle
-    ) -> tuple[str, Staking, dict[Address, int], int]:
-        """Return the revert reason, the resulting stakes and fee balances, and the stake that is burned."""
+    ) -> tuple[str, Staking, dict[Address, int], int, State]:
+        """Return the revert reason, the resulting stakes and fee balances, the burned stake and new exit addresses."""
         leg, staking, balances = bundle.legs[0], self.staking.copy(), dict(self.fee_balances)
         is_staking = leg.operations[0].name in STAKING_OPERATIONS
         if is_staking:  # `run_legs` then checks only the conditions.
             bundle = replace(bundle, legs=(replace(leg, operations=()),))
         state: State = {address.hex(): amount for address, amount in balances.items() if amount}
         run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
+        exits = {key: run.writes.pop(key) for key in list(run.writes) if key.startswith("exit/")}
         balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
         if run.rejection or not is_staking:
-            return run.rejection, staking, balances, 0
+            return run.rejection, staking, balances, 0, exits
         try:
-            return "", staking, balances, staking.run(leg.operations[0], leg.signer, balances, block, self.system_state)
+            burned = staking.run(leg.operations[0], leg.signer, balances, block, self.system_state)
         except Revert as revert:
-            return f"{revert}@legs[0].operations[0]", self.staking, self.fee_balances, 0
+            return f"{revert}@legs[0].operations[0]", self.staking, self.fee_balances, 0, {}
+        return "", staking, balances, burned, {}
 
     def _measure_system_growth(self, staking: Staking, balances: dict[Address, int], burned: int, fee: int) -> int:
         """Return the growth of the system state, in which the item's `fee` already counts as burned (A27, A28)."""

@@ -51,12 +51,13 @@ class RollupTable:
     names: Mapping[RollupId, str]
     vms: Mapping[RollupId, str]
     external: frozenset[RollupId]
+    has_l1: bool = False
 
     @classmethod
     def from_genesis(cls, genesis: Genesis) -> RollupTable:
         rollups = genesis.rollups
         external = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, external)
+        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, external, genesis.l1 is not None)
 
 
 def run_legs(
@@ -107,18 +108,19 @@ def _run_leg(
         for number, operation in enumerate(leg.operations):
             path = f"legs[{index}].operations[{number}]"
             view.operation = number
-            _run_operation(operation, view, known)
+            _run_operation(operation, view, known, rollups)
     except Revert as revert:
         return f"{revert}@{path}"
     run.exports[index] = view.exports
     return ""
 
 
-def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Exports]) -> None:
+def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Exports], rollups: RollupTable) -> None:
     operations = OPERATIONS[view.vms[view.rollup]]
     require(operation.name in operations, "UNKNOWN_OPERATION")
     run, pattern = operations[operation.name]
     arguments = [_resolve(argument, known) for argument in operation.arguments]
+    require(operation.name != "withdraw" or (rollups.has_l1 and view.rollup not in rollups.external), "NO_BRIDGE")
     check_arguments(view, arguments, pattern)
     run(view, *arguments)
 

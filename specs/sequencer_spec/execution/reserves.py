@@ -23,6 +23,7 @@ class Reserves:
         for rollup in genesis.rollups:
             for key, value in rollup.state:
                 require(not key.startswith(OUTBOX), "a genesis has no messages")
+                require(not key.startswith("withdrawn/"), "a genesis has no withdrawals")
                 if key.startswith(("balance/", "pool/")):
                     require(isinstance(value, int), "balances and pool reserves are amounts")
                     self.held[rollup.id, key.split("/")[1 if key.startswith("balance/") else -1]] += int(value)

@@ -126,7 +126,7 @@ def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) ->
     """Raise `Revert` unless the arguments match `pattern`, which has one letter per argument.
 
     The letters are b (bytes), i (integer), v (either), p (positive integer), a (asset), r (any key), k (key under
-    `kv/`) and d (another rollup with balances). A trailing + allows the last letter to repeat.
+    `kv/`), l (L1 address) and d (another rollup with balances). A trailing + allows the last letter to repeat.
     """
     if pattern.endswith("+"):
         pattern = pattern[:-1] + pattern[-2] * (len(arguments) - len(pattern) + 1)
@@ -142,6 +142,8 @@ def check_arguments(view: LegView, arguments: Sequence[object], pattern: str) ->
             require(isinstance(value, int), "BAD_ARGUMENT")
             others = [r for r, vm in view.vms.items() if vm in BALANCE_VMS and r != view.rollup]
             require(value in others, "BAD_DESTINATION")
+        elif letter == "l":
+            require(isinstance(value, bytes) and len(value) == 20 and any(value), "BAD_ARGUMENT")
         elif letter == "p":
             require(isinstance(value, int) and value > 0, "BAD_ARGUMENT")
         else:
@@ -218,6 +220,16 @@ def _run_pay(view: LegView, to: Address, amount: int) -> None:
         view.write(address.hex(), view.amount(address.hex()) + change)
 
 
+def _run_set_exit(view: LegView, payee: bytes) -> None:
+    view.write(f"exit/{view.signer.hex()}", payee)
+
+
+def _run_withdraw(view: LegView, payee: bytes, amount: int) -> None:
+    debit(view, "eth", amount)
+    view.write(f"withdrawn/{payee.hex()}", view.amount(f"withdrawn/{payee.hex()}") + amount)
+    view.exports["amount"] = amount
+
+
 def _run_send(view: LegView, destination: RollupId, asset: str, to: Address, amount: int) -> None:
     require(len(to) == 32, "BAD_ARGUMENT")
     debit(view, asset, amount)
@@ -279,10 +291,11 @@ _TRANSFER: _Operations = {
     "mint": (_run_mint, "abp"),
     "read_balance": (_run_read_balance, "ab"),
     "send": (_run_send, "dabp"),
+    "withdraw": (_run_withdraw, "lp"),
 }
 _AMM: _Operations = {**_TRANSFER, "swap": (_run_swap, "aapi"), "add_liquidity": (_run_add_liquidity, "aapp")}
 OPERATIONS: Mapping[str, _Operations] = {
-    "system": {"pay": (_run_pay, "bp")},
+    "system": {"pay": (_run_pay, "bp"), "set_exit": (_run_set_exit, "l")},
     "data": {},
     "key_value": _KEY_VALUE,
     "transfer": _TRANSFER,

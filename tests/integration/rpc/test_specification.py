@@ -28,6 +28,8 @@ EXPECTED_ERRORS = {
     "seq_sendTransaction": -32003,
     "seq_sendBundle": -32003,
     "seq_subscribe": -32004,
+    "seq_getClaims": -32001,
+    "seq_getSolvency": -32001,
 }
 """Methods whose example shows an error on purpose."""
 

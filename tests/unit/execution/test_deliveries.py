@@ -9,8 +9,8 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging import deliveries
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.context import make_outbox_key
+from sequencer.types.assets import sum_assets
 from sequencer.types.bundle import AtLeast, Bundle, Operation
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.item import CheckedItem, check_item

@@ -12,10 +12,10 @@ from sequencer.crypto.merkle import compute_root
 from sequencer.execution.engine.commitments import EMPTY_ROOT
 from sequencer.execution.messaging import deliveries
 from sequencer.execution.messaging.deliveries import make_in_flight_key
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.context import make_outbox_key
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.interop.speculation import Speculation
+from sequencer.types.assets import sum_assets
 from sequencer.types.attestation import Verdict, VerdictAttestation
 from sequencer.types.bundle import Bundle, Operation
 from sequencer.types.cross_rollup import MessageDelivery

@@ -25,7 +25,6 @@ from sequencer.execution.messaging.deliveries import (
     reserve_sends,
 )
 from sequencer.execution.messaging.outbox import Outbox, OutboxTracker
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.context import (
     MAX_SENDS_PER_LEG,
     LegContext,
@@ -37,6 +36,7 @@ from sequencer.execution.vm.builtin.context import (
 from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import build_tree
+from sequencer.types.assets import sum_assets
 from sequencer.types.bundle import Operation
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.genesis import Genesis

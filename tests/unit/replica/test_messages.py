@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.vm.builtin.assets import sum_assets
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.mempool.ranking import compute_rank
 from sequencer.types import effects as out
+from sequencer.types.assets import sum_assets
 from sequencer.types.bundle import Leg, Operation
 from sequencer.types.genesis import Rollup
 from sequencer.types.item import SignedBundle

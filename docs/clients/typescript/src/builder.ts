@@ -124,6 +124,8 @@ function operationKeys(signer: Hex, { name, arguments: args }: Operation): Acces
       return [read(balanceKey(text(0), address(1)))];
     case "send":
       return [balance(1)];
+    case "withdraw":
+      return [write(balanceKey("eth", signer)), write(`withdrawn/${address(0).slice(2)}`)];
     case "swap":
     case "add_liquidity":
       return [balance(0), balance(1), reserve(0), reserve(1)];

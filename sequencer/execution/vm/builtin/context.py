@@ -14,6 +14,7 @@ from msgspec import Struct, field
 from sequencer.codec import U64_MAX
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
+from sequencer.types.assets import OUTBOX_PREFIX
 from sequencer.types.bundle import AccessMode
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.primitives import Address, Digest, RollupId, StateValue
@@ -21,8 +22,6 @@ from sequencer.types.primitives import Address, Digest, RollupId, StateValue
 Value: TypeAlias = int | str | bytes
 """An operation's argument after references to earlier legs have been resolved."""
 
-OUTBOX_PREFIX = "outbox/"
-"""The key prefix of undelivered messages. Legs cannot read these keys, so sends never conflict (A19)."""
 MAX_SENDS_PER_LEG = 16
 ADDRESS_BYTES = 32
 MAX_ASSET_LENGTH = 16

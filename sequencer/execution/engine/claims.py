@@ -1,0 +1,174 @@
+"""Assigns the supply of every asset to claims at the end of an epoch (S1-S6).
+
+Only data that every node has is read: the system state, the pending deliveries, and the embedded rollups whose VM is
+built in. Whatever else a rollup holds is known from its reserve (A24) and becomes its remainder.
+
+The work is proportional to the size of the state, so it is done in slices between which the node handles messages.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Generator, Iterable, Iterator, Mapping
+from hashlib import sha256
+from typing import NamedTuple, TypeAlias
+
+from sequencer.codec import U64_MAX, decode
+from sequencer.crypto.hashing import Tag
+from sequencer.ethereum.state import EMPTY_CODE_HASH
+from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.messaging.deliveries import make_inbox_key
+from sequencer.execution.messaging.reserves import RESERVE_PREFIX
+from sequencer.state.state_tree import StateTree
+from sequencer.state.sum_tree import SUBTREE_LEAVES, SumTree, hash_subtrees
+from sequencer.types.assets import BALANCE_PREFIX, OUTBOX_PREFIX, WITHDRAWN_PREFIX
+from sequencer.types.claims import (
+    CLAIM_BYTES,
+    EXIT_PREFIX,
+    NO_PAYEE,
+    WITHDRAWALS_ADDRESS,
+    AssetClaims,
+    ClaimKind,
+    compute_supplies,
+)
+from sequencer.types.cross_rollup import CrossRollupMessage
+from sequencer.types.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.types.inbox import ETHER, ETHER_DEPOSITED_KEY, WEI_PER_GWEI
+from sequencer.types.outcome import Status
+from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
+
+_ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX = "a/", f"s/{WITHDRAWALS_ADDRESS.hex()}/{'0' * 24}"
+_CLAIM_TAG = bytes(Tag.CLAIM)
+
+Slices: TypeAlias = Iterator[int]
+"""A computation that yields the number of state entries or claims that each slice has processed."""
+
+
+class Assignment(NamedTuple):
+    """The claims on all assets, sorted by asset."""
+
+    assets: tuple[AssetClaims, ...]
+    insolvency: str | None
+    """Explains why the claims do not add up to the supply, which means that execution has a bug (S6)."""
+
+
+def assign_claims(
+    genesis: Genesis, states: Mapping[RollupId, StateTree], pending: Iterable[PendingRecord]
+) -> Generator[int, None, Assignment]:
+    """Compute the claims after a closing block's last item, yielding as `Slices` does."""
+    collector = _Collector(genesis, states[SYSTEM_NAMESPACE])
+    yield from collector.read_system()
+    for record in pending:
+        if record.message is not None and record.status is Status.PENDING:
+            collector.add_message(record.message)
+    for rollup in genesis.rollups:
+        yield from collector.read_rollup(rollup, states)
+    supplies = compute_supplies(genesis, int(states[SYSTEM_NAMESPACE].get(ETHER_DEPOSITED_KEY) or 0))
+    assets = []
+    for asset in sorted({*supplies, *collector.leaves}):
+        runs, subtree_roots = [], []
+        for _, run in sorted(collector.leaves[asset].items()):
+            runs.append(b"".join(sorted(run)))
+            yield len(run) // 4
+        leaves = b"".join(runs)
+        for root in hash_subtrees(leaves):
+            subtree_roots.append(root)
+            yield min(SUBTREE_LEAVES, len(leaves) // CLAIM_BYTES)
+        digest, total = SumTree(leaves, b"".join(subtree_roots)).root
+        if total != supplies[asset]:
+            collector.faults.append(f"the claims on {asset} total {total}, but its supply is {supplies[asset]}")
+        subtotals = tuple(min(collector.subtotals[asset, kind], U64_MAX) for kind in ClaimKind)
+        assets.append(AssetClaims(asset, digest, min(total, U64_MAX), subtotals, leaves, b"".join(subtree_roots)))
+    return Assignment(tuple(assets), f"{collector.faults[0]} (S6)" if collector.faults else None)
+
+
+class _Collector:
+    """Turns state entries into encoded claims."""
+
+    def __init__(self, genesis: Genesis, system: StateTree) -> None:
+        self._has_l1 = genesis.l1 is not None
+        self._system = system
+        self._recovery = {rollup.id: rollup.recovery_address or NO_PAYEE for rollup in genesis.rollups}
+        self._exits: dict[str, bytes] = {}
+        """The exit addresses by hexadecimal account address."""
+        self._unassigned: defaultdict[RollupId, Counter[str]] = defaultdict(Counter)
+        """The part of each reserve that no claim covers yet."""
+        self.leaves: defaultdict[str, defaultdict[bytes, list[bytes]]] = defaultdict(lambda: defaultdict(list))
+        """The claims by asset and by their first two bytes, so that they can be sorted in short runs."""
+        self.subtotals: defaultdict[tuple[str, ClaimKind], int] = defaultdict(int)
+        self.faults: list[str] = []
+
+    def _add(self, asset: str, kind: ClaimKind, namespace: RollupId, key: str, payee: bytes, amount: int) -> None:
+        """Add a claim. This inlines `Claim.to_bytes` and `compute_claim_id`, because it runs for every account."""
+        claim_id = sha256(_CLAIM_TAG + namespace.to_bytes(4) + key.encode()).digest()
+        leaf = kind.to_bytes(1) + claim_id + payee + min(amount, U64_MAX).to_bytes(16)
+        self.leaves[asset][leaf[:2]].append(leaf)
+        self.subtotals[asset, kind] += amount
+
+    def read_system(self) -> Slices:
+        for count, entries in self._system.scan((EXIT_PREFIX, RESERVE_PREFIX, WITHDRAWN_PREFIX)):
+            for key, value in entries:
+                if isinstance(value, bytes):
+                    self._exits[key.removeprefix(EXIT_PREFIX)] = value
+                elif key.startswith(RESERVE_PREFIX):
+                    _, rollup, asset = key.split("/")
+                    self._unassigned[int(rollup)][asset] = value
+                else:
+                    self._add_withdrawal(SYSTEM_NAMESPACE, key.removeprefix(WITHDRAWN_PREFIX), value)
+            yield count
+
+    def add_message(self, message: CrossRollupMessage) -> None:
+        """Add the recipient's claim. Its id does not change when the delivery is admitted."""
+        payee = self._exits.get(message.to.hex()) or self._recovery.get(message.destination, NO_PAYEE)
+        key = OUTBOX_PREFIX + message.id.hex()
+        self._add(message.asset, ClaimKind.IN_TRANSIT, message.source, key, payee, message.amount)
+
+    def _add_withdrawal(self, namespace: RollupId, payee: str, amount: int) -> None:
+        self._add(ETHER, ClaimKind.WITHDRAWAL, namespace, WITHDRAWN_PREFIX + payee, bytes.fromhex(payee), amount)
+        self._unassigned[namespace][ETHER] -= amount
+
+    def read_rollup(self, rollup: Rollup, states: Mapping[RollupId, StateTree]) -> Slices:
+        if rollup.vm == EVM_VM:
+            yield from self._read_evm_state(rollup.id, states[rollup.id]) if self._has_l1 else ()
+        elif rollup.kind is RollupKind.EMBEDDED and rollup.plugin is None:
+            yield from self._read_builtin_state(rollup.id, states[rollup.id])
+        for asset, amount in sorted(self._unassigned[rollup.id].items()):
+            if amount < 0:
+                self.faults.append(f"the claims on {asset} exceed the reserve of rollup {rollup.name} by {-amount}")
+            elif amount:
+                self._add(
+                    asset, ClaimKind.REMAINDER, rollup.id, f"remainder/{asset}", self._recovery[rollup.id], amount
+                )
+
+    def _read_builtin_state(self, rollup: RollupId, state: StateTree) -> Slices:
+        unassigned, recovery = self._unassigned[rollup], self._recovery[rollup]
+        for count, entries in state.scan((BALANCE_PREFIX, OUTBOX_PREFIX, WITHDRAWN_PREFIX)):
+            for key, value in entries:
+                if isinstance(value, bytes):
+                    message = decode(value, CrossRollupMessage, key)
+                    # Once its delivery is admitted, a message has left the reserve and is in the pending table.
+                    if self._system.get(make_inbox_key(message.id)) is None:
+                        self.add_message(message)
+                        unassigned[message.asset] -= message.amount
+                elif key.startswith(BALANCE_PREFIX):
+                    asset, _, owner = key.removeprefix(BALANCE_PREFIX).partition("/")
+                    self._add(asset, ClaimKind.BALANCE, rollup, key, self._exits.get(owner, recovery), value)
+                    unassigned[asset] -= value
+                else:
+                    self._add_withdrawal(rollup, key.removeprefix(WITHDRAWN_PREFIX), value)
+            yield count
+
+    def _read_evm_state(self, rollup: RollupId, state: StateTree) -> Slices:
+        """Contracts, fractions of a gwei, burned fees and the zero address's ether are left to the remainder."""
+        for count, entries in state.scan((_ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX)):
+            for key, value in entries:
+                if not isinstance(value, bytes):
+                    continue
+                if key.startswith(_WITHDRAWAL_SLOT_PREFIX):
+                    self._add_withdrawal(rollup, key[-40:], int.from_bytes(value) // WEI_PER_GWEI)
+                elif value[40:] == EMPTY_CODE_HASH:
+                    address, gwei = bytes.fromhex(key[-40:]), int.from_bytes(value[8:40]) // WEI_PER_GWEI
+                    if gwei and address != NO_PAYEE:
+                        self._add(ETHER, ClaimKind.BALANCE, rollup, key, address, gwei)
+                        self._unassigned[rollup][ETHER] -= gwei
+            yield count

@@ -1,0 +1,129 @@
+"""Assign the supply of every asset to claims after a closing block (solvency.md, S2, S3, S5 and S6)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from eth_hash.auto import keccak
+
+from sequencer_spec.claims import (
+    ETHER,
+    NO_PAYEE,
+    Claim,
+    ClaimKind,
+    compute_claim_id,
+    compute_sum_root,
+    encode_asset_entry,
+)
+from sequencer_spec.encoding import decode
+from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.vm import OUTBOX, State
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.primitives import Digest, RollupId
+
+WITHDRAWALS_ADDRESS = (0xB0D3).to_bytes(20)
+GWEI = 10**9
+
+
+class Assignment(NamedTuple):
+    """The sorted claims of each asset, in order of asset."""
+
+    claims: dict[str, list[Claim]]
+    is_solvent: bool
+
+    @property
+    def entries(self) -> list[bytes]:
+        return [encode_asset_entry(asset, compute_sum_root(claims)) for asset, claims in self.claims.items()]
+
+    @property
+    def root(self) -> Digest:
+        return compute_root(self.entries)
+
+
+def compute_supplies(genesis: Genesis, ether_deposited: int) -> Counter[str]:
+    """Return the genesis supplies plus the consumed deposits."""
+    supplies: Counter[str] = Counter({ETHER: ether_deposited} if genesis.l1 else {})
+    for (_, asset), amount in Reserves(genesis).held.items():
+        supplies[asset] += amount
+    return supplies
+
+
+def assign_claims(
+    genesis: Genesis, system: State, states: Mapping[RollupId, State], deliveries: Iterable[CrossRollupMessage]
+) -> Assignment:
+    """Return the claims, given the messages of the deliveries that are admitted but have not committed."""
+    payees = _Payees(genesis, system)
+    found = [*_list_withdrawals(0, system), *map(payees.claim_message, deliveries)]
+    is_covered = True
+    for rollup in genesis.rollups:
+        own: list[tuple[str, Claim]] = []
+        if rollup.vm == "evm":
+            own += _list_evm_claims(rollup.id, states[rollup.id]) if genesis.l1 else ()
+        elif not rollup.executors and rollup.plugin is None:
+            own += _list_builtin_claims(rollup.id, states[rollup.id], system, payees)
+        prefix = f"reserve/{rollup.id}/"
+        rest = Counter({key.removeprefix(prefix): int(system[key]) for key in system if key.startswith(prefix)})
+        for asset, claim in own:
+            rest[asset] -= claim.amount
+        for asset, amount in (+rest).items():
+            claim_id = compute_claim_id(rollup.id, f"remainder/{asset}")
+            own.append((asset, Claim(ClaimKind.REMAINDER, claim_id, payees.recovery[rollup.id], amount)))
+        found += own
+        is_covered &= not -rest
+    supplies = compute_supplies(genesis, int(system.get("ether_deposited", 0)))
+    assets = sorted({*supplies, *(asset for asset, _ in found)})
+    claims = {asset: sorted(claim for other, claim in found if other == asset) for asset in assets}
+    is_complete = all(sum(claim.amount for claim in claims[asset]) == supplies[asset] for asset in assets)
+    return Assignment(claims, is_covered and is_complete)
+
+
+class _Payees:
+    def __init__(self, genesis: Genesis, system: State) -> None:
+        self.recovery = {rollup.id: rollup.recovery_address or NO_PAYEE for rollup in genesis.rollups}
+        self._system = system
+
+    def get(self, rollup: RollupId, account: str) -> bytes:
+        return bytes(self._system.get(f"exit/{account}", self.recovery.get(rollup, NO_PAYEE)))
+
+    def claim_message(self, message: CrossRollupMessage) -> tuple[str, Claim]:
+        claim_id = compute_claim_id(message.source, OUTBOX + message.id.hex())
+        payee = self.get(message.destination, message.to.hex())
+        return message.asset, Claim(ClaimKind.IN_TRANSIT, claim_id, payee, message.amount)
+
+
+def _claim_withdrawal(namespace: RollupId, payee: bytes, amount: int) -> tuple[str, Claim]:
+    return ETHER, Claim(ClaimKind.WITHDRAWAL, compute_claim_id(namespace, f"withdrawn/{payee.hex()}"), payee, amount)
+
+
+def _list_withdrawals(namespace: RollupId, state: State) -> Iterator[tuple[str, Claim]]:
+    for key, value in state.items():
+        if key.startswith("withdrawn/"):
+            yield _claim_withdrawal(namespace, bytes.fromhex(key.removeprefix("withdrawn/")), int(value))
+
+
+def _list_builtin_claims(rollup: RollupId, state: State, system: State, payees: _Payees) -> Iterator[tuple[str, Claim]]:
+    yield from _list_withdrawals(rollup, state)
+    for key, value in state.items():
+        if key.startswith("balance/"):
+            asset, _, account = key.removeprefix("balance/").partition("/")
+            yield (
+                asset,
+                Claim(ClaimKind.BALANCE, compute_claim_id(rollup, key), payees.get(rollup, account), int(value)),
+            )
+        elif key.startswith(OUTBOX) and "inbox/" + key.removeprefix(OUTBOX) not in system:
+            yield payees.claim_message(decode(bytes(value), CrossRollupMessage))
+
+
+def _list_evm_claims(rollup: RollupId, state: State) -> Iterator[tuple[str, Claim]]:
+    for key, value in state.items():
+        match key.split("/"), value:
+            case ["a", account], bytes() if value[40:] == keccak(b""):
+                address, gwei = bytes.fromhex(account), int.from_bytes(value[8:40]) // GWEI
+                if gwei and address != NO_PAYEE:
+                    yield ETHER, Claim(ClaimKind.BALANCE, compute_claim_id(rollup, key), address, gwei)
+            case ["s", account, slot], bytes() if account == WITHDRAWALS_ADDRESS.hex() and int(slot, 16) < 2**160:
+                yield _claim_withdrawal(rollup, int(slot, 16).to_bytes(20), int.from_bytes(value) // GWEI)
