@@ -79,6 +79,7 @@ nav:
           - guides/benchmarking.md
       - Running nodes:
           - operations.md
+          - guides/staking.md
           - guides/monitoring.md
           - guides/public-rpc.md
       - guides/*.md

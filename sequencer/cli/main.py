@@ -26,6 +26,7 @@ from sequencer.cli import (
     proof,
     query,
     simulate,
+    stake,
     workloads,
 )
 from sequencer.cli.common import ExitCode, run_guarded
@@ -54,6 +55,7 @@ app.command()(simulate.simulate)
 app.command()(conformance.conformance)
 app.add_typer(fault.app, name="fault")
 app.add_typer(keys.app, name="keys")
+app.add_typer(stake.app, name="stake")
 app.add_typer(config.app, name="config")
 app.add_typer(bundle.tx_app, name="tx")
 app.add_typer(bundle.bundle_app, name="bundle")

@@ -49,6 +49,9 @@ def devnet(
     alloc: Allocations = None,
     genesis_state: StateFiles = None,
     param: GenesisParameters = None,
+    epoch_seconds: Annotated[
+        float | None, Option(metavar="N", min=0.5, max=86_400, help="Length of an epoch (default 3600).")
+    ] = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -75,9 +78,11 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param or --seed.
+    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds or --seed.
     """
     allocations = tuple(map(resolve_allocation, alloc or ()))
+    if epoch_seconds is not None:
+        param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         import trio

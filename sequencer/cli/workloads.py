@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def example(
     name: Annotated[
-        Literal["arbitrage", "swap", "guard", "message", "external_swap"],
+        Literal["arbitrage", "swap", "guard", "message", "external_swap", "staking"],
         Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
@@ -33,7 +33,11 @@ def example(
     guard          A payment with a condition that spans two rollups
     message        An asynchronous transfer to another rollup
     external_swap  A swap with a payout on an external rollup
+    staking        A validator joins, and a double voter is slashed (starts its own devnet)
     """
+    if name == "staking":
+        reject_options("cannot be used with an example that starts its own devnet", rpc=url)
+        raise Exit(import_module(f"sequencer.examples.{name}").main(as_json))
     url = resolve_url(url)
     module = import_module(f"sequencer.examples.{name}")
     raise Exit(module.main(url, as_json, find_executors(read_published() or {}, url)))

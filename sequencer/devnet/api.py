@@ -18,7 +18,7 @@ import sys
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Self
@@ -76,6 +76,7 @@ class Devnet:
         self._devnet: subprocess.Popen[bytes] | None = None
         self._unsupervised: dict[str, subprocess.Popen[bytes]] = {}
         self._added: list[dict[str, Any]] = []
+        self._candidates: list[str] = []
         self.ready: dict[str, Any] = {}
         """The devnet's ready file, which lists its nodes, rollups and accounts. `get_pid` has the current pids."""
 
@@ -116,7 +117,7 @@ class Devnet:
 
     @property
     def validators(self) -> list[str]:
-        """The names of the validators, in committee order."""
+        """The names of the genesis validators. `get_committee` has the current ones."""
         return [node["name"] for node in self.ready["validators"]]
 
     @property
@@ -154,7 +155,17 @@ class Devnet:
 
     def restart(self, node: str) -> None:
         """Start a node again, killing it first if necessary. On return it serves RPC, but may not have caught up."""
-        self.control("fault_restart", node=node)
+        if all(added["name"] != node for added in self._added):
+            self.control("fault_restart", node=node)
+            return
+        if node in self._unsupervised:
+            self.kill(node)
+        process = self._start_unsupervised(node)
+        wait_until(
+            lambda: process.poll() is not None or self.is_responding(node), MAX_READY_SECONDS, f"{node} to start"
+        )
+        if process.poll() is not None:
+            raise DevnetError(f"{node} did not start; see {self.get_output_path(node)}", "failed")
 
     def pause(self, node: str) -> None:
         """Suspend a node with SIGSTOP. Its sockets stay open."""
@@ -337,14 +348,64 @@ class Devnet:
         self._unsupervised[name] = process
         return process
 
-    def add_full_node(self, name: str, port: int) -> None:
-        """Start a new full node that has only the genesis. It serves RPC on `port`, and only `kill` affects it."""
+    def add_full_node(self, name: str, port: int, seeds: Sequence[str] = ()) -> None:
+        """Start a new full node from the genesis. It serves RPC on `port`, and has only `kill` and `restart`.
+
+        It first follows the genesis validators or, if `seeds` is not empty, the nodes with those names.
+        """
         home = self.directory / name
         command = [sys.executable, "-m", "sequencer", "init", "--full-node", "--genesis", str(self.ready["genesis"])]
         command += ["--home", str(home), "--name", name, "--rpc", f"127.0.0.1:{port}"]
+        if seeds:
+            from sequencer.devnet.candidates import describe_seed
+
+            command += ["--seeds", ",".join(describe_seed(self.get_home(seed)) for seed in seeds)]
         subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
         self._added.append({"name": name, "rpc": f"http://127.0.0.1:{port}", "home": str(home)})
         self._start_unsupervised(name)
+
+    def add_validator(self, name: str) -> None:
+        """Start a candidate and stake one unit of power for it. Of the fault methods, only `kill` and `restart` apply.
+
+        It serves two epochs later at the earliest, which `wait_for_committee` awaits. Use `--epoch-seconds`.
+
+        Raises:
+            DevnetError: The name is invalid or in use, the node did not start, or a transaction aborted.
+        """
+        from sequencer.devnet.candidates import bond_candidate, create_candidate
+
+        others = [self.get_home(other) for other in (*self.validators, *self._candidates)]
+        home = create_candidate(others[0].parent, name, others)
+        self._added.append({"name": name, "rpc": f"http://{home.config.rpc.listen}", "home": str(home.path)})
+        self.restart(name)
+        bond_candidate(home, [self.get_url(each) for each in self._list_responding_validators()])
+        self._candidates.append(name)
+
+    def retire_validator(self, name: str) -> None:
+        """Unbond a validator's stake. It keeps running, and serves for at least the current and the next epoch."""
+        from sequencer.devnet.candidates import unbond_validator
+        from sequencer.node.home import read_home
+
+        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        unbond_validator(read_home(self.get_home(name)), urls)
+
+    def get_committee(self, node: str | None = None) -> list[str]:
+        """Return the names in the current committee, according to `node` or else to a running validator."""
+        validators = self.call(node or self._list_responding_validators()[0], "seq_validators")["validators"]
+        return [validator["name"] for validator in validators]
+
+    def wait_for_committee(self, names: Collection[str], max_seconds: float = 120.0) -> float:
+        """Wait until all the named validators see exactly themselves as the committee. Return the elapsed seconds."""
+        description = f"the committee {', '.join(names)}"
+        return wait_until(
+            lambda: all(set(self.get_committee(name)) == set(names) for name in names), max_seconds, description
+        )
+
+    def _list_responding_validators(self) -> list[str]:
+        """Return the running validators and candidates. Those added later may still be syncing, so they come last."""
+        if names := [name for name in (*self.validators, *self._candidates) if self.is_responding(name)]:
+            return names
+        raise DevnetError("no validator responds; restart one", "no_validator")
 
     def change_setting(self, name: str, setting: str, value: object) -> None:
         """Change a setting such as `log.level` in a node's `config.toml`. It takes effect at the next start."""

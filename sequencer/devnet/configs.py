@@ -24,7 +24,7 @@ def make_configs(network: NetworkSpec, addresses: Mapping[str, HostPort] | None 
     configs = []
     for name, address in addresses.items():
         peers = {peer: other for peer, other in addresses.items() if peer != name}
-        p2p = P2pConfig(_choose_listen_address(address), address, allowed_peer_ids=allowed, peers=peers)
+        p2p = P2pConfig(choose_listen_address(address), address, allowed_peer_ids=allowed, peers=peers)
         configs.append(NodeConfig(name, p2p))
     public = get_public_addresses(configs)
     for executor in network.executors:
@@ -33,7 +33,7 @@ def make_configs(network: NetworkSpec, addresses: Mapping[str, HostPort] | None 
     return configs
 
 
-def _choose_listen_address(advertised: HostPort) -> HostPort:
+def choose_listen_address(advertised: HostPort) -> HostPort:
     """Bind all interfaces, because behind NAT none has the advertised address. A loopback network stays private."""
     if advertised.is_loopback:
         return advertised

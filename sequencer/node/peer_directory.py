@@ -6,7 +6,7 @@ genesis. A later one is called NAME#ID, because a validator that moves to other 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from p2p.addresses import HostPort, is_peer_id
@@ -46,7 +46,8 @@ class PeerDirectory:
             votes, data, public = (RemoteHost(each, addresses.get(each, "")) for each in peer_ids.values())
             if is_in_mesh or public.address:
                 name = self._get_name(validator)
-                peers[validator.id] = RemotePeer(name, *((votes, data) if is_in_mesh else (None, None)), public)
+                mesh = (votes, data) if is_in_mesh else (None, None)
+                peers[validator.id] = RemotePeer(name, mesh[0], mesh[1], public)
                 used.update(peer_ids.values())
         for number, (peer_id, address) in enumerate(self._config.seeds.items()):
             if peer_id not in used:
@@ -59,7 +60,7 @@ class PeerDirectory:
         hosts = _parse_hosts(validator.address) | self._get_configured_hosts(validator)
         return {get_peer_ids(validator)[role]: host.multiaddress for role, host in hosts.items()}
 
-    def _get_configured_hosts(self, validator: Validator) -> Mapping[str, HostPort]:
+    def _get_configured_hosts(self, validator: Validator) -> dict[str, HostPort]:
         config = self._config
         if validator.open == self._own_ids["open"]:
             return get_validator_hosts(config.advertise) if config.advertise else {}

@@ -65,10 +65,12 @@ class NodeCluster:
         retain_heights: int | None = None,
         rollups: str = "alpha,beta",
         behaviours: Mapping[str, str] | None = None,
+        epoch_ms: int | None = None,
     ) -> None:
         """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour."""
         network = generate_network(DevnetConfig(len(names), rollups, 7))
         parameters = replace(network.genesis.parameters, idle_ms=60, pace_ms=10)
+        parameters = replace(parameters, epoch_ms=epoch_ms or parameters.epoch_ms)
         network = replace(network, genesis=replace(network.genesis, parameters=parameters))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
@@ -80,6 +82,9 @@ class NodeCluster:
         self._full_node = NodeConfig("full", P2pConfig(peers=get_public_addresses(configs)), storage=configs[0].storage)
         self.genesis = network.genesis
         self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
+        self.stake_accounts = {
+            name: Account(each.seed) for name, each in zip(names, network.stake_accounts, strict=True)
+        }
         self.names = names
         self.hub = MemoryHub()
         self._make_network = make_network or self.hub.create

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import trio
 
 
-async def wait_until(condition: Callable[[], object]) -> None:
-    """Poll `condition` on every scheduler pass until it is true, and fail after 20 s."""
-    with trio.fail_after(20):
+async def wait_until(condition: Callable[[], object], seconds: float = 20) -> None:
+    """Poll `condition` on every scheduler pass until it is true, and fail after `seconds`."""
+    with trio.fail_after(seconds):
         while not condition():
             await trio.lowlevel.checkpoint()

@@ -7,10 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from p2p.addresses import compute_peer_id
 from sequencer.cli.main import main
 from sequencer.keys import KeyFileError, read_key
 from sequencer.node.home import compute_peer_ids, read_home
-from sequencer.node.identity import find_executor_identity, make_network_config
+from sequencer.node.identity import check_validator_keys, find_executor_identity, make_network_config
+from sequencer.node.key_sets import KEY_SET_FILES
+from sequencer.node.registration import make_home_registration
 
 
 @pytest.fixture(scope="module")
@@ -135,7 +138,7 @@ def test_passphrase_encrypts_validator_executor_account_and_full_node_keys(tmp_p
         with pytest.raises(KeyFileError) as raised:
             read_key(path)
         assert raised.value.reason == "passphrase_required"
-        assert len(read_key(path, b"secret")) == 32
+        assert len(read_key(path, b"secret", KEY_SET_FILES.get(path.name, "Ed25519"))) == 32
 
 
 @pytest.mark.parametrize(
@@ -155,3 +158,29 @@ def test_retention_is_written_to_the_settings(genesis: Path, tmp_path: Path) -> 
     for home in ("full", "net/a"):
         storage = read_home(tmp_path / home).config.storage
         assert (storage.retain_bytes, storage.retain_heights) == (5_000_000, 5)
+
+
+@pytest.mark.parametrize(("name", "peers"), [("eve", ["a", "b", "c"]), ("b", ["a", "c"])])
+def test_candidate_gets_new_validator_keys_and_dials_the_other_genesis_validators(
+    genesis: Path, tmp_path: Path, name: str, peers: list[str]
+) -> None:
+    assert (
+        main(["init", "--candidate", f"{name}=e.example.org:100", "--genesis", str(genesis), "--home", str(tmp_path)])
+        == 0
+    )
+    home = read_home(tmp_path)
+    check_validator_keys(home)
+    network = make_network_config(home)
+    assert [(peer.name, peer.open.address[-5:], peer.votes) for peer in network.peers] == [
+        (each, "21502", None) for each in peers
+    ]
+    assert make_home_registration(home, bytes(32)).address == "e.example.org:100"
+    assert home.config.rpc.listen.port == 103
+
+
+def test_full_node_with_seeds_does_not_dial_the_genesis_validators(genesis: Path, tmp_path: Path) -> None:
+    peer_id = compute_peer_id(bytes(32))
+    assert init(genesis, tmp_path, "--seeds", "a@10.0.0.9:1") == 2
+    assert init(genesis, tmp_path, "--seeds", f"{peer_id}@10.0.0.9:1") == 0
+    (peer,) = make_network_config(read_home(tmp_path)).peers
+    assert (peer.open.peer_id, peer.open.address) == (peer_id, "/ip4/10.0.0.9/tcp/1")

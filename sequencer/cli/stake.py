@@ -1,0 +1,108 @@
+"""The `stake` commands, with which validators join, leave and rotate their keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from typer import Argument, Exit, Option, Typer
+
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl
+from sequencer.cli.output import print_result
+from sequencer.keys import read_passphrase
+
+if TYPE_CHECKING:
+    from sequencer.cli.wallet import Wallet
+    from sequencer.sdk.builder import Account, BundleBuilder
+
+app = Typer(help="Bond stake and register validators.", no_args_is_help=True, rich_markup_mode=None)
+
+Amount = Annotated[int, Argument(metavar="AMOUNT", min=1, max=2**64 - 1, help="Amount in fee units.")]
+StakeKey = Annotated[
+    str, Option("--key", metavar="ACCOUNT", help="Key name, key file or devnet account that owns the stake.")
+]
+
+
+@app.command()
+def bond(
+    amount: Amount, key: StakeKey, passphrase_file: PassphraseFile = None, url: RpcUrl = None, as_json: JsonFlag = False
+) -> None:
+    """Turn fee balance into stake.
+
+    An account that has also registered keys with `set-keys` serves from the epoch after the next one.
+    """
+    _transact(lambda builder, account: builder.add_bond(account, amount), key, passphrase_file, url, as_json)
+
+
+@app.command()
+def unbond(
+    amount: Amount, key: StakeKey, passphrase_file: PassphraseFile = None, url: RpcUrl = None, as_json: JsonFlag = False
+) -> None:
+    """Start to return stake to the fee balance.
+
+    Keep the validator running until `sequencer validators` no longer lists it. The stake can be slashed until the
+    unbonding period has passed.
+    """
+    _transact(lambda builder, account: builder.add_unbond(account, amount), key, passphrase_file, url, as_json)
+
+
+@app.command("set-keys")
+def set_keys(
+    home: NodeHome,
+    key: StakeKey,
+    rotate: Annotated[bool, Option("--rotate", help="First add new signing keys to the home.")] = False,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Register a home's name, address, hosts and newest signing keys.
+
+    They apply from the epoch after the next one. A running node picks up rotated keys by itself. If the command fails
+    after it has added them, run it again without --rotate.
+    """
+    from sequencer.node.home import read_home
+    from sequencer.node.registration import make_home_registration, rotate_keys
+
+    node = read_home(home, read_passphrase(passphrase_file))
+
+    def register(builder: BundleBuilder, account: Account) -> BundleBuilder:
+        return builder.add_registration(
+            account, make_home_registration(rotate_keys(node) if rotate else node, account.address)
+        )
+
+    _transact(register, key, passphrase_file, url, as_json, node.genesis.chain_id)
+
+
+def _transact(
+    add_operation: Callable[[BundleBuilder, Account], BundleBuilder],
+    key: str,
+    passphrase_file: Path | None,
+    url: str | None,
+    as_json: bool,
+    chain_id: bytes | None = None,
+) -> None:
+    """Send a system operation and print its outcome. Exit with 1 if it aborts."""
+    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.sdk.builder import BundleBuilder
+    from sequencer.types.outcome import Status
+
+    async def send(wallet: Wallet) -> dict[str, object]:
+        client = wallet.client
+        if key not in wallet.accounts:
+            raise CommandError(f"--key {key}: an address cannot sign; pass a key name or a key file", "unknown_key")
+        if chain_id not in (None, client.genesis.chain_id):
+            raise CommandError("--home and --rpc belong to different networks; pass the URL of one of the home's peers")
+        account = wallet.accounts[key]
+        receipt = await client.transact(add_operation(BundleBuilder(client.genesis), account), account)
+        result: dict[str, object] = {"id": f"0x{receipt.bundle_id.hex()}", "height": receipt.height}
+        if receipt.status is Status.COMMIT:
+            return result | {"status": "committed"}
+        legs = (await client.get_receipt(receipt.bundle_id)).failures
+        failures = [f"expected {leg.expected}, got {leg.actual}" for leg in legs]
+        return result | {"status": "aborted", "reason": receipt.reason, "failures": failures}
+
+    result = run_with_wallet(url, [key], passphrase_file, send)
+    print_result(result, as_json)
+    if result["status"] != "committed":
+        raise Exit(ExitCode.CHECK_FAILED)

@@ -1,0 +1,98 @@
+"""Create candidate validators for a running devnet, and send their staking transactions.
+
+A home is the directory with a node's keys, settings and data.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from p2p.addresses import HostPort
+from sequencer.devnet.accounts import STAKE_SUFFIX
+from sequencer.devnet.directory import ACCOUNTS_DIRECTORY
+from sequencer.devnet.errors import DevnetError
+from sequencer.devnet.network import make_validator_keys
+from sequencer.devnet.ports import find_free_addresses
+from sequencer.keys import read_key, write_key
+from sequencer.light import VerifiedReceipt
+from sequencer.node.config import DevnetFaultsConfig, ValidatorConfig
+from sequencer.node.config_file import override
+from sequencer.node.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
+from sequencer.node.registration import make_home_registration
+from sequencer.sdk.builder import Account
+from sequencer.sdk.client import Client
+from sequencer.sdk.faucet import FEE_AMOUNT, request_funds
+from sequencer.types.genesis import NAME_PATTERN
+from sequencer.types.outcome import Status
+
+
+def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home:
+    """Create a candidate's home and stake account in a devnet's directory.
+
+    `others` are the homes of the other validators, genesis validators first. The candidate gets the settings of the
+    first, and the later validators as seed peers.
+    """
+    if not NAME_PATTERN.match(name) or (directory / name).exists():
+        raise DevnetError(f"name: expected an unused name from [a-z0-9-], got {name!r}", "usage")
+    homes = [read_home(path) for path in others]
+    template, count = homes[0], len(homes[0].genesis.validators)
+    (address,) = find_free_addresses(1, len(VALIDATOR_HOSTS) + 1)
+    settings = {
+        "p2p.listen": address,
+        "p2p.advertise": address,
+        "p2p.peers": {home.config.name: home.config.p2p.advertise for home in homes[:count]},
+        "p2p.seeds": {compute_peer_ids(home.keys)["open"]: get_p2p_addresses(home)["open"] for home in homes[count:]},
+        "rpc.listen": HostPort(address.host, address.port + len(VALIDATOR_HOSTS)),
+    }
+    config = replace(template.config, name=name, validator=ValidatorConfig(), devnet=DevnetFaultsConfig())
+    keys = make_validator_keys(secrets.token_bytes(32), name)
+    write_home(directory / name, override(config, settings), keys, template.genesis, template.accounts)
+    write_key(_get_account_path(directory / name), secrets.token_bytes(32))
+    return read_home(directory / name)
+
+
+def describe_seed(path: Path) -> str:
+    """Return the entry of `sequencer init --seeds` for the node with this home."""
+    home = read_home(path)
+    return f"{compute_peer_ids(home.keys)['open']}@{get_p2p_addresses(home)['open']}"
+
+
+def bond_candidate(home: Home, urls: Sequence[str]) -> None:
+    """Fund a candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
+    account, unit = _read_account(home.path), home.genesis.parameters.stake_unit
+
+    async def send() -> None:
+        async with Client(urls, home.genesis) as client:
+            await request_funds(client, account.address, fee_amount=FEE_AMOUNT + unit, asset_amount=0)
+            _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
+            _check("bond", await client.bond(account, unit))
+
+    trio.run(send)
+
+
+def unbond_validator(home: Home, urls: Sequence[str]) -> None:
+    """Unbond the one unit of voting power that a devnet's validator starts with."""
+
+    async def send() -> None:
+        async with Client(urls, home.genesis) as client:
+            _check("unbond", await client.unbond(_read_account(home.path), home.genesis.parameters.stake_unit))
+
+    trio.run(send)
+
+
+def _check(operation: str, receipt: VerifiedReceipt) -> None:
+    if receipt.status is not Status.COMMIT:
+        raise DevnetError(f"{operation} aborted with {receipt.reason}", "aborted")
+
+
+def _get_account_path(home: Path) -> Path:
+    return home.parent / ACCOUNTS_DIRECTORY / f"{home.name}{STAKE_SUFFIX}.pem"
+
+
+def _read_account(home: Path) -> Account:
+    return Account(read_key(_get_account_path(home)))

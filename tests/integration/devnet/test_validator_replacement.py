@@ -1,0 +1,132 @@
+"""Replace all validators of a real network while it is under load."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from itertools import cycle, pairwise
+from pathlib import Path
+from statistics import median
+
+import pytest
+
+from sequencer.devnet.api import Devnet, wait_until
+from sequencer.devnet.ports import find_free_addresses
+from sequencer.keys import read_key
+from sequencer.node.home import read_genesis
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.types.bundle import MAX_CHANNEL
+
+NEWCOMERS = ("new0", "new1", "new2", "new3")
+MAX_SECONDS = 180
+SEND_INTERVAL_SECONDS = 0.1
+SENDERS = 4
+"""The number of transactions per interval."""
+
+
+class Load:
+    """Sends transfers to the validators in turn. Unlike the SDK, it never resends one that a validator has accepted."""
+
+    def __init__(self, devnet: Devnet) -> None:
+        self.targets = devnet.validators
+        self.counts: Counter[str] = Counter()
+        self.accepted: list[str] = []
+        self._devnet = devnet
+        self._genesis = read_genesis(Path(devnet.ready["genesis"]))
+        directory = devnet.get_home("val0").parent / "accounts"
+        self._accounts = [Account(read_key(directory / f"load{number}.pem")) for number in range(SENDERS)]
+        self._used: set[tuple[bytes, int, int]] = set()
+        self._stop = threading.Event()
+
+    @contextmanager
+    def run(self) -> Iterator[None]:
+        with ThreadPoolExecutor(1) as pool:
+            sending = pool.submit(self._send_all)
+            try:
+                yield
+            finally:
+                self._stop.set()
+                sending.result()
+
+    def _send_all(self) -> None:
+        for turn, channel in enumerate(cycle(range(MAX_CHANNEL + 1))):
+            if self._stop.wait(SEND_INTERVAL_SECONDS):
+                return
+            targets = self.targets
+            with suppress(OSError, RuntimeError):  # The node has just been killed, or has rejected a duplicate.
+                self._send(targets[turn % len(targets)], channel)
+
+    def _send(self, node: str, channel: int) -> None:
+        """Send the next transaction of one channel per account. If it is still pending, the node gets no new one."""
+        addresses = [{"address": f"0x{account.address.hex()}"} for account in self._accounts]
+        items = []
+        for account, state in zip(
+            self._accounts, self._devnet.call_many(node, "seq_getAccount", addresses), strict=True
+        ):
+            sequence = int(state["sequences"][channel])
+            if (account.address, channel, sequence) not in self._used:
+                self._used.add((account.address, channel, sequence))
+                builder = BundleBuilder(self._genesis)
+                builder.add_leg("alpha", account, [operation("transfer", "gold", bytes(32), 1)])
+                bundle = builder.build(account, sequence, 0, channel=channel, valid_until=100_000)
+                items.append({"transaction": {"item": f"0x{sign_bundle(bundle, [account]).item_bytes.hex()}"}})
+        for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
+            self.counts[result["status"]] += 1
+            if result["status"] == "accepted":
+                self.accepted.append(result["id"])
+
+
+def list_unfinished(devnet: Devnet, node: str, ids: list[str]) -> list[str]:
+    chunks = [[{"id": each} for each in ids[start : start + 20]] for start in range(0, len(ids), 20)]
+    receipts = [
+        receipt for chunk in chunks for receipt in devnet.call_many(node, "seq_getTransactionReceipt", chunk, 30)
+    ]
+    return [receipt["id"] for receipt in receipts if receipt["status"] != "committed"]
+
+
+def read_pauses_ms(devnet: Devnet, node: str, committees: list[set[str]]) -> list[int]:
+    """Return the node's pauses between two epochs in which it served."""
+    lines = (devnet.get_home(node) / "events.jsonl").read_text().split("\n")[:-1]
+    served = {epoch for epoch, pair in enumerate(pairwise(committees), 1) if node in pair[0] & pair[1]}
+    starts = [entry for entry in map(json.loads, lines) if entry["event"] == "epoch_started"]
+    return [entry["pause_ms"] for entry in starts if entry["epoch"] in served]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_is_lost() -> None:
+    with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"]) as devnet:
+        load, remaining = Load(devnet), devnet.validators
+        with load.run():
+            for newcomer in NEWCOMERS:
+                devnet.add_validator(newcomer)
+            for original in devnet.validators:
+                devnet.retire_validator(original)
+            while remaining:
+                wait_until(
+                    lambda: any(name not in devnet.get_committee(name) for name in remaining), MAX_SECONDS, "a leaver"
+                )
+                for name in [name for name in remaining if name not in devnet.get_committee(name)]:
+                    remaining.remove(name)
+                    load.targets = [each for each in devnet.get_committee(name) if each in (*remaining, *NEWCOMERS)]
+                    devnet.kill(name)
+            devnet.wait_for_committee(NEWCOMERS, MAX_SECONDS)
+            count = len(load.accepted)
+            wait_until(lambda: len(load.accepted) > count + 20, MAX_SECONDS, "the newcomers to accept transactions")
+
+        wait_until(lambda: not list_unfinished(devnet, "full0", load.accepted), 60, "every accepted transaction")
+        last_epoch = devnet.call("full0", "seq_validators")["epoch"]
+        committees = [devnet.call("new0", "seq_validators", epoch=epoch) for epoch in range(last_epoch)]
+        names = [{each["name"] for each in committee["validators"]} for committee in committees]
+        assert all(len(after - before) <= max(1, (len(before) - 1) // 3) for before, after in pairwise(names))
+        assert not any(devnet.read_bans(name) or devnet.call(name, "seq_getEvidence") for name in NEWCOMERS)
+
+        devnet.add_full_node("late", find_free_addresses(1)[0].port, seeds=["new0"])
+        devnet.wait_until_synced("late", NEWCOMERS, MAX_SECONDS)
+
+        pauses = [pause for name in (*devnet.validators, *NEWCOMERS) for pause in read_pauses_ms(devnet, name, names)]
+        print(f"{dict(load.counts)}, {last_epoch} epochs, pause: median {median(pauses)} ms, max {max(pauses)} ms")
