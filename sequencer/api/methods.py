@@ -288,6 +288,8 @@ VALIDATORS = Method("seq_validators", EpochParams, results.ValidatorsResponse, (
 """Returns the committee of an epoch, by default the current one. The next epoch's is known too."""
 GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[results.EpochChangeInfo])
 """Returns the proofs that consecutive epochs have ended, which light clients follow. An empty list marks the end."""
+BRIDGE_STATUS = Method("seq_bridgeStatus", NoParams, results.BridgeStatusResponse, (ErrorCode.UNSUPPORTED,))
+"""Returns the progress of deposits and checkpoints. It fails on a network without an L1."""
 VOTES = Method("seq_votes", NoParams, list[results.ViewInfo])
 """Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])

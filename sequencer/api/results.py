@@ -24,6 +24,7 @@ MAX_BLOCKS_PER_QUERY = 100
 
 ItemStatus: TypeAlias = Literal["committed", "aborted", "inadmissible", "pending"]
 """The status of an ordered item. An inadmissible item has no effect and pays no fee."""
+Finality: TypeAlias = Literal["certified", "anchored"]
 PredictedStatus: TypeAlias = Literal["commit", "abort", "inadmissible", "unknown"]
 VerdictText: TypeAlias = Annotated[str, documented_as(Literal["yes", "no"])]
 DROPPED_STATUSES = {
@@ -131,6 +132,8 @@ class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
     is_final: bool
     legs: tuple[LegPosition, ...] | None
     proof: Hex | None
+    finality: Finality | None = None
+    """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
 
 
 SendResponse: TypeAlias = Annotated[TransactionStatus, documented_as(TransactionStatus, ReceiptResponse)]
@@ -243,6 +246,40 @@ class BundleReceiptResponse(Struct, frozen=True):
     failures: tuple[FailureInfo, ...]
     is_final: bool
     proof: Hex | None
+    finality: Finality | None = None
+    """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
+
+
+class L1ReaderStatus(Struct, frozen=True):
+    """A node's own connection to the L1."""
+
+    state: Literal["connected", "unavailable", "halted"]
+    """A node halts when it sees a finalized L1 block change (B7)."""
+    finalized_block: U64 | None
+    """The number of the highest finalized L1 block that the node has seen."""
+    finalized_count: U64 | None
+    """The number of inbox entries in that block's state."""
+
+
+class BridgeStatusResponse(Struct, frozen=True):
+    """What the log has learned from the L1 contract's inbox, as of `height`."""
+
+    l1_chain_id: U64
+    contract: Hex
+    height: U64
+    inbox_count: U64
+    """The number of executed inbox entries."""
+    inbox_hash: Hex32
+    ether_deposited: Amount
+    """The sum of the executed deposits in gwei."""
+    anchored_epochs: U64
+    """The number of epochs whose checkpoints are in finalized L1 blocks."""
+    anchored_height: U64
+    """The height of the latest such checkpoint."""
+    is_frozen: bool
+    """Whether the contract has been frozen. Ether transfers above `anchored_height` are then void (B10)."""
+    reader: L1ReaderStatus | None
+    """None if the node has no `l1.url`."""
 
 
 class CommitmentInfo(EncodedObject, frozen=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
@@ -32,6 +33,9 @@ OutputFile = Annotated[Path, Option(metavar="FILE", help="File to write.")]
 def receipt(
     bundle_id: BundleId,
     out: OutputFile,
+    is_anchoring_awaited: Annotated[
+        bool, Option("--anchored", help="Wait until a checkpoint in a finalized L1 block covers the outcome.")
+    ] = False,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
     url: RpcUrl = None,
@@ -49,7 +53,29 @@ def receipt(
     )
     status = "committed" if proven["outcome"] == "COMMIT" else "aborted"
     details = {name: proven[name] for name in ("height", "index", "reason")}
-    print_result({"id": proven["id"], "status": status, **details, **saved}, as_json)
+    if is_anchoring_awaited:
+        _wait_for_anchored(int(str(proven["decided_height"])), genesis_file, trust, url)
+    finality = "anchored" if is_anchoring_awaited else response["finality"]
+    print_result({"id": proven["id"], "status": status, "finality": finality, **details, **saved}, as_json)
+
+
+def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None, url: str | None) -> None:
+    """Wait until the node reports that the height is anchored, and then until it proves that (B3)."""
+    from sequencer.api.encoding import read_hex
+    from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
+    from sequencer.types.inbox import ANCHORED_HEIGHT_KEY
+
+    request = {"kind": "state", "rollup": "system", "key": ANCHORED_HEIGHT_KEY}
+    while True:
+        bridge = call_node(url, "seq_bridgeStatus", {})
+        if int(bridge["anchored_height"]) >= height:
+            data = read_hex(call_node(url, "seq_getProof", request)["proof"], "proof", MAX_FILE_BYTES)
+            with follow_node(url, genesis_file, trust) as light:
+                if int(str(verify_response(data, request, light)["value"] or 0)) >= height:
+                    return
+        elif bridge["is_frozen"]:
+            raise CommandError(f"the L1 contract was frozen before it covered height {height}", "frozen")
+        time.sleep(1)
 
 
 def proof(

@@ -8,17 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import groupby
-from typing import Any, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
-import eth_abi
 import trio
-from eth_abi.exceptions import DecodingError
+from msgspec import Struct
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.ethereum import Data, Quantity
+from sequencer.api.results import L1ReaderStatus
 from sequencer.errors import LocalError, SequencerError
-from sequencer.ethereum.hashing import keccak
 from sequencer.interop.inbox_relay import MAX_SEGMENTS, InboxPosition, InboxRelay
-from sequencer.sdk.transport import Endpoint, RpcCaller
+from sequencer.sdk.abi import decode_result
+from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.l1 import L1Client, Log
 from sequencer.types.events import L1EntriesFinalized, L1FinalityViolated
 from sequencer.types.inbox import INBOX_EVENT_TOPIC, Segment, decode_entry, extend_inbox_hash
 from sequencer.types.l1 import L1Config
@@ -31,185 +35,190 @@ MAX_RESPONSE_BYTES = 16 << 20
 Deliver: TypeAlias = Callable[[L1EntriesFinalized | L1FinalityViolated], None]
 
 
-class L1Block(NamedTuple):
-    """The number of a block and its hash in hexadecimal."""
-
-    number: int
-    hash: str
+class _Block(Struct, frozen=True):
+    number: Quantity
+    hash: Data
 
 
-class _Log(NamedTuple):
+class _LocatedLog(Log, rename="camel"):
+    address: Data
+    block_number: Quantity
+    removed: bool = False
+
+
+class _Event(NamedTuple):
     block_number: int
     entry_index: int
     entry: bytes
     inbox_hash: bytes
 
 
-class _FinalityViolationError(Exception):
+class FinalityViolationError(Exception):
     """The endpoint contradicts what it, or a quorum of validators, reported as final."""
 
 
-class L1Reader:
+class L1Reader(Collector):
     """Polls one Ethereum JSON-RPC endpoint. No response can stop the node."""
 
-    def __init__(self, l1: L1Config, inbox: InboxRelay, log: FilteringBoundLogger) -> None:
-        self._l1 = l1
-        self._address = "0x" + l1.contract.hex()
+    def __init__(self, config: L1Config, inbox: InboxRelay, log: FilteringBoundLogger) -> None:
+        self._config = config
         self._inbox = inbox
         self._log = log
-        self._deployment_block: int | None = None
-        """None until the endpoint has passed the checks of its chain id and contract."""
+        self._contract: SettlementContract | None = None
+        """None until the endpoint has passed the checks of its chain id and the contract's code."""
+        self._deployment_block = 0
         self._log_blocks = MAX_LOG_BLOCKS
-        self._idle_at: tuple[L1Block, InboxPosition] | None = None
-        self.finalized: L1Block | None = None
+        self._idle_at: tuple[_Block, InboxPosition] | None = None
+        self._finalized: _Block | None = None
         """The highest finalized block that the endpoint has reported."""
-        self.finalized_count: int | None = None
-        """The number of inbox entries as of that block."""
-        self.is_connected = False
-        """Whether the latest poll succeeded."""
-        self.failures = 0
+        self._finalized_count: int | None = None
+        self._is_connected = False
+        self._failures = 0
+
+    def get_status(self) -> L1ReaderStatus:
+        """Return the state of the connection. It omits error messages, because a URL can contain an API key."""
+        number = None if self._finalized is None else self._finalized.number
+        if self._inbox.halt_reason is not None:
+            return L1ReaderStatus("halted", number, self._finalized_count)
+        return L1ReaderStatus("connected" if self._is_connected else "unavailable", number, self._finalized_count)
+
+    def collect(self) -> Iterator[Metric]:
+        status = self.get_status()
+        for name, description, value in (
+            ("connected", "1 if the latest poll of the L1 succeeded.", status.state == "connected"),
+            ("finalized_block", "Highest finalized L1 block seen.", status.finalized_block or 0),
+            ("finalized_entries", "Inbox entries in finalized L1 blocks.", status.finalized_count or 0),
+        ):
+            yield GaugeMetricFamily(f"sequencer_l1_{name}", description, value)
+        yield CounterMetricFamily("sequencer_l1_failures", "Failed polls of the L1.", self._failures)
 
     async def run(self, url: str, poll_seconds: float, deliver: Deliver) -> None:
         """Poll until cancelled or until the replica has stopped signing segments."""
-        async with Endpoint(url, MAX_RESPONSE_BYTES) as endpoint:
-            await self.follow(endpoint, poll_seconds, deliver)
-
-    async def follow(self, endpoint: RpcCaller, poll_seconds: float, deliver: Deliver) -> None:
-        """Like `run`, with an open endpoint."""
         delay = poll_seconds
-        while self._inbox.halt_reason is None:
-            try:
-                for block in await self.poll(endpoint):
-                    deliver(L1EntriesFinalized(block))
-            except _FinalityViolationError as violation:
-                deliver(L1FinalityViolated(str(violation)))
-            except (SequencerError, DecodingError, LookupError, TypeError, ValueError, AttributeError) as error:
-                if self.is_connected or not self.failures:
-                    self._log.warning("l1_unavailable", reason=f"{type(error).__name__}: {error}"[:512])
-                # The next response may come from another server.
-                self.is_connected, self._deployment_block = False, None
-                self.failures += 1
-                delay = max(poll_seconds, min(2 * delay, MAX_RETRY_SECONDS))
-            else:
-                if not self.is_connected:
-                    self._log.info("l1_connected", finalized_count=self.finalized_count)
-                self.is_connected, delay = True, poll_seconds
-            await trio.sleep(delay)
-        self.is_connected = False
+        async with L1Client(url, MAX_RESPONSE_BYTES) as l1:
+            while self._inbox.halt_reason is None:
+                is_success = await self.step(l1, deliver)
+                delay = poll_seconds if is_success else max(poll_seconds, min(2 * delay, MAX_RETRY_SECONDS))
+                await trio.sleep(delay)
         self._log.error("l1_finality_violated", reason=self._inbox.halt_reason)
 
-    async def poll(self, endpoint: RpcCaller) -> list[Segment]:
-        """Return the finalized entries that the replica needs next, with one element per L1 block."""
-        if self._deployment_block is None:
-            self._deployment_block = await self._check_endpoint(endpoint)
-        head, position = await _get_block(endpoint, "finalized"), self._inbox.position
+    async def step(self, l1: L1Client, deliver: Deliver) -> bool:
+        """Deliver the entries that the replica needs next, and return whether the endpoint worked."""
+        try:
+            for block in await self._poll(l1):
+                deliver(L1EntriesFinalized(block))
+        except FinalityViolationError as violation:
+            deliver(L1FinalityViolated(str(violation)))
+        except SequencerError as error:
+            if self._is_connected or not self._failures:
+                self._log.warning("l1_unavailable", reason=str(error)[:512])
+            self._is_connected, self._contract = False, None  # The next response may come from another server.
+            self._failures += 1
+            return False
+        if not self._is_connected:
+            self._log.info("l1_connected", finalized_count=self._finalized_count)
+        self._is_connected = True
+        return True
+
+    async def _poll(self, l1: L1Client) -> list[Segment]:
+        if (contract := self._contract) is None:
+            contract = await SettlementContract.connect(l1, self._config)
+            self._deployment_block, self._contract = await contract.read("deploymentBlock()(uint64)"), contract
+        head, position = await _get_block(l1, "finalized"), self._inbox.position
         if self._idle_at == (head, position):
             return []
-        if self.finalized is not None:
-            await _check_unchanged(endpoint, self.finalized)
-            if head.number < self.finalized.number:
+        if self._finalized is not None:
+            await _check_unchanged(l1, self._finalized)
+            if head.number < self._finalized.number:
                 return []
         count, blocks = 0, []
         if head.number >= self._deployment_block:
-            (count,) = await self._call(endpoint, "inboxCount()", b"", hex(head.number), "uint64")
+            count = await contract.read("inboxCount()(uint64)", block=hex(head.number))
             if count >= position.entry_count:
-                await self._check_prefix(endpoint, head, position)
+                await _check_prefix(contract, head, position)
             if count > position.entry_count and self._inbox.has_room:
-                blocks = await self._read_blocks(endpoint, head, position, count)
-        await _check_unchanged(endpoint, head)
-        self.finalized, self.finalized_count = head, count
+                blocks = await self._read_blocks(l1, head, position, count)
+        await _check_unchanged(l1, head)
+        self._finalized, self._finalized_count = head, count
         self._idle_at = (head, position) if count <= position.entry_count else None
         return blocks
 
-    async def _check_endpoint(self, endpoint: RpcCaller) -> int:
-        """Return the number of the block that created the contract."""
-        chain_id = int(await endpoint.call("eth_chainId", []), 16)
-        if chain_id != self._l1.chain_id:
-            raise LocalError(f"l1.url: serves chain {chain_id}, but the genesis names chain {self._l1.chain_id}")
-        if await endpoint.call("eth_getCode", [self._address, "latest"]) == "0x":
-            raise LocalError(f"l1.url: the chain has no contract at {self._address}; is the endpoint still syncing?")
-        return int((await self._call(endpoint, "deploymentBlock()", b"", "latest", "uint64"))[0])
-
-    async def _check_prefix(self, endpoint: RpcCaller, head: L1Block, position: InboxPosition) -> None:
-        count = position.entry_count
-        (inbox_hash,) = await self._call(endpoint, "inboxAt(uint64)", count.to_bytes(32), hex(head.number), "bytes32")
-        if inbox_hash != position.inbox_hash:
-            raise _FinalityViolationError(f"the first {count} inbox entries differ in finalized L1 block {head.number}")
-
-    async def _call(self, endpoint: RpcCaller, function: str, data: bytes, block: str, result: str) -> tuple[Any, ...]:
-        call = {"to": self._address, "data": "0x" + (keccak(function.encode())[:4] + data).hex()}
-        return eth_abi.decode([result], bytes.fromhex((await endpoint.call("eth_call", [call, block]))[2:]))
-
-    async def _read_blocks(
-        self, endpoint: RpcCaller, head: L1Block, position: InboxPosition, count: int
-    ) -> list[Segment]:
+    async def _read_blocks(self, l1: L1Client, head: _Block, position: InboxPosition, count: int) -> list[Segment]:
         """Read whole blocks from the entry at `position` on. The inbox has `count` entries at `head`."""
-        start, logs = await self._find_block(endpoint, head, position.entry_count), list[_Log]()
-        while start <= head.number and len({log.block_number for log in logs}) < 2:
+        start, events = await self._find_block(l1, head, position.entry_count), list[_Event]()
+        while start <= head.number and len({event.block_number for event in events}) < 2:
             end = min(head.number, start + self._log_blocks - 1)
-            logs += [log for log in await self._get_logs(endpoint, start, end) if log.entry_index >= position[0]]
+            events += [each for each in await self._get_events(l1, start, end) if each.entry_index >= position[0]]
             start = end + 1
-        blocks = list(_group_by_block(logs, position))
+        blocks = list(_group_by_block(events, position))
         # Only the next entry proves that a block is complete. A part of one would be cut into other segments.
         if blocks and blocks[-1].end_index != count:
             blocks.pop()
         if not blocks:
             raise LocalError(f"eth_getLogs: omits some of the {count} inbox entries")
+        self._log_blocks = min(MAX_LOG_BLOCKS, self._log_blocks + 1 + self._log_blocks // 8)
         return blocks[:MAX_SEGMENTS]
 
-    async def _find_block(self, endpoint: RpcCaller, head: L1Block, index: int) -> int:
+    async def _find_block(self, l1: L1Client, head: _Block, index: int) -> int:
         """Return the number of the block with the entry at `index`. It is usually recent, so search backwards."""
-        end, floor = head.number, self._deployment_block or 0
-        while end >= floor:
-            start = max(floor, end - self._log_blocks + 1)
-            for log in await self._get_logs(endpoint, start, end, "0x" + index.to_bytes(32).hex()):
-                return log.block_number
+        end = head.number
+        while end >= self._deployment_block:
+            start = max(self._deployment_block, end - self._log_blocks + 1)
+            for event in await self._get_events(l1, start, end, index.to_bytes(32)):
+                return event.block_number
             end = start - 1
         raise LocalError(f"eth_getLogs: omits inbox entry {index}; the endpoint must keep the contract's logs")
 
-    async def _get_logs(self, endpoint: RpcCaller, start: int, end: int, *topics: str) -> list[_Log]:
-        topic = "0x" + INBOX_EVENT_TOPIC.hex()
-        query = {"address": self._address, "fromBlock": hex(start), "toBlock": hex(end), "topics": [topic, *topics]}
+    async def _get_events(self, l1: L1Client, start: int, end: int, *topics: bytes) -> list[_Event]:
+        address = self._config.contract
+        query = {
+            "address": address,
+            "fromBlock": hex(start),
+            "toBlock": hex(end),
+            "topics": [INBOX_EVENT_TOPIC, *topics],
+        }
         try:
-            response = await endpoint.call("eth_getLogs", [query])
+            logs = await l1.query(list[_LocatedLog], "eth_getLogs", query)
         except SequencerError:
             self._log_blocks = max(1, self._log_blocks // 2)
             raise
-        self._log_blocks = min(MAX_LOG_BLOCKS, self._log_blocks + 1)
-        logs = []
-        for log in response:
-            number = int(log["blockNumber"], 16)
-            is_foreign = log["address"].lower() != self._address or log["topics"][0] != topic
-            if is_foreign or log.get("removed") or not start <= number <= end:
+        events = []
+        for log in logs:
+            is_inbox_event = log.address == address and len(log.topics) == 2 and log.topics[0] == INBOX_EVENT_TOPIC
+            if not is_inbox_event or log.removed or not start <= log.block_number <= end:
                 raise LocalError("eth_getLogs: returned a log that does not match the filter")
-            entry, inbox_hash = eth_abi.decode(["bytes", "bytes32"], bytes.fromhex(log["data"][2:]))
-            logs.append(_Log(number, int(log["topics"][1], 16), entry, inbox_hash))
-        return sorted(logs)
+            entry, inbox_hash = decode_result("()(bytes,bytes32)", log.data)
+            events.append(_Event(log.block_number, int.from_bytes(log.topics[1]), entry, inbox_hash))
+        return sorted(events)
 
 
-async def _get_block(endpoint: RpcCaller, block: str) -> L1Block:
-    header = await endpoint.call("eth_getBlockByNumber", [block, False])
-    if header is None:
-        raise LocalError(f"eth_getBlockByNumber: the endpoint does not have block {block}")
-    return L1Block(int(header["number"], 16), header["hash"].lower())
+async def _get_block(l1: L1Client, tag: str) -> _Block:
+    return await l1.query(_Block, "eth_getBlockByNumber", tag, False)
 
 
-async def _check_unchanged(endpoint: RpcCaller, block: L1Block) -> None:
-    if (found := await _get_block(endpoint, hex(block.number))) != block:
-        change = f"from {block.hash[:66]} to {found.hash[:66]}"
-        raise _FinalityViolationError(f"finalized L1 block {block.number} changed {change}")
+async def _check_unchanged(l1: L1Client, block: _Block) -> None:
+    if (found := await _get_block(l1, hex(block.number))) != block:
+        change = f"from 0x{block.hash[:32].hex()} to 0x{found.hash[:32].hex()}"
+        raise FinalityViolationError(f"finalized L1 block {block.number} changed {change}")
 
 
-def _group_by_block(logs: list[_Log], position: InboxPosition) -> Iterator[Segment]:
-    """Check that the logs continue the hash chain from `position`, and yield the entries of each block."""
+async def _check_prefix(contract: SettlementContract, head: _Block, position: InboxPosition) -> None:
+    count = position.entry_count
+    inbox_hash, _ = await contract.read("inboxAt(uint64)(bytes32,uint64)", count, block=hex(head.number))
+    if inbox_hash != position.inbox_hash:
+        raise FinalityViolationError(f"the first {count} inbox entries differ in finalized L1 block {head.number}")
+
+
+def _group_by_block(events: list[_Event], position: InboxPosition) -> Iterator[Segment]:
+    """Check that the events continue the hash chain from `position`, and yield the entries of each block."""
     count, inbox_hash = position
-    for _, group in groupby(logs, key=lambda log: log.block_number):
+    for _, group in groupby(events, key=lambda event: event.block_number):
         first_index, previous_hash, entries = count, inbox_hash, []
-        for log in group:
-            decode_entry(log.entry)
-            inbox_hash = extend_inbox_hash(inbox_hash, (log.entry,))
-            if (log.entry_index, log.inbox_hash) != (count, inbox_hash):
-                raise LocalError(f"eth_getLogs: inbox entry {log.entry_index} does not continue the hash chain")
-            entries.append(log.entry)
+        for event in group:
+            decode_entry(event.entry)
+            inbox_hash = extend_inbox_hash(inbox_hash, (event.entry,))
+            if (event.entry_index, event.inbox_hash) != (count, inbox_hash):
+                raise LocalError(f"eth_getLogs: inbox entry {event.entry_index} does not continue the hash chain")
+            entries.append(event.entry)
             count += 1
         yield Segment(first_index, previous_hash, tuple(entries))

@@ -21,6 +21,7 @@ from sequencer.node.follower_server import FollowerServer
 from sequencer.node.rpc_backend import describe_rollups
 from sequencer.replica.replica import Replica
 from sequencer.store.node_store import NodeStore
+from sequencer.types import inbox
 from sequencer.types.genesis import Genesis
 
 
@@ -65,8 +66,19 @@ class NodeCollector(Collector):
         skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
         yield from self._collect_rollups()
+        if self.genesis.l1 is not None:
+            yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
+
+    def _collect_bridge(self) -> Iterator[Metric]:
+        for name, description, key in (
+            ("executed_entries", "Inbox entries executed.", inbox.INBOX_COUNT_KEY),
+            ("anchored_height", "Height of the latest checkpoint in a finalized L1 block.", inbox.ANCHORED_HEIGHT_KEY),
+            ("frozen", "1 if the L1 contract has been frozen.", inbox.BRIDGE_FROZEN_KEY),
+        ):
+            value = int(self.replica.engine.get_system_value(key) or 0)
+            yield GaugeMetricFamily(f"sequencer_l1_{name}", description, value)
 
     def _collect_rollups(self) -> Iterator[Metric]:
         statuses = describe_rollups(self.genesis, self.replica.engine, self.replica.engine.height)

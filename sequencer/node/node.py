@@ -230,6 +230,7 @@ async def _run_services(
     l1_reader = None
     if genesis.l1 is not None and config.l1.url:
         l1_reader = L1Reader(genesis.l1, replica.inbox, log)
+        registry.register(l1_reader)
     elif genesis.l1 is not None and home.keys.is_validator:
         log.warning("l1_not_configured", remedy="set l1.url, or this validator cannot sign deposits and forced items")
     backend = NodeBackend(
@@ -243,6 +244,7 @@ async def _run_services(
         durability=config.storage.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
+        l1_reader=l1_reader,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         locate=directory.locate,
         get_peer_name=router.get_name,

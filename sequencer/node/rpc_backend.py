@@ -53,12 +53,14 @@ from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE
 
 if TYPE_CHECKING:
+    from sequencer.api.results import L1ReaderStatus
     from sequencer.consensus.vote_history import ViewVotes
     from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
     from sequencer.execution.engine.history import StateListing, StateReading
     from sequencer.execution.vm.interface import LegFailure
+    from sequencer.node.l1_reader import L1Reader
     from sequencer.replica.replica import Replica
     from sequencer.store.block_reader import BlockReader, TransactionRow
     from sequencer.types.claims import EpochClaims
@@ -102,7 +104,9 @@ class NodeBackend:
         locate: Callable[[Validator], dict[str, str]] = lambda validator: {},
         get_dial_errors: Callable[[], dict[str, str]] = dict,
         get_peer_name: Callable[[int], str] = str,
+        l1_reader: L1Reader | None = None,
     ) -> None:
+        self._l1_reader = l1_reader
         self._locate = locate
         self._get_peer_name = get_peer_name
         self._name = name
@@ -344,6 +348,9 @@ class NodeBackend:
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
         self._evidence.update(dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes)))
         return tuple(self._evidence)
+
+    def get_l1_reader_status(self) -> L1ReaderStatus | None:
+        return None if self._l1_reader is None else self._l1_reader.get_status()
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         return self._accounts

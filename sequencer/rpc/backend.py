@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, StatusResponse
+from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, L1ReaderStatus, StatusResponse
 from sequencer.consensus.vote_history import ViewVotes
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity.audit import Dispute
@@ -177,6 +177,9 @@ class RpcBackend(Protocol):
 
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
         """Return the evidence against validators and executors. Indices are stable while the node runs."""
+
+    def get_l1_reader_status(self) -> L1ReaderStatus | None:
+        """Return the state of the node's L1 connection, or None if it has none."""
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         """Return the funded accounts of a devnet, or None on any other network."""

@@ -179,6 +179,8 @@ class SyncClient(BlockingProxy[Client]):
     transact = _blocking(Client.transact)
     send_and_wait = _blocking(Client.send_and_wait)
     wait_for_final = _blocking(Client.wait_for_final)
+    wait_for_anchored = _blocking(Client.wait_for_anchored)
+    get_bridge_status = _blocking(Client.get_bridge_status)
     get_blocks = _blocking(Client.get_blocks)
     follow_final = _blocking_stream(Client.follow_final)
     follow_data = _blocking_stream(Client.follow_data)

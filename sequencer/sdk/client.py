@@ -8,6 +8,7 @@ unverified.
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -23,6 +24,7 @@ from sequencer.api.results import (
     DROPPED_STATUSES,
     AccountResponse,
     BlocksResponse,
+    BridgeStatusResponse,
     DevAccount,
     ReceiptResponse,
     SimulationResponse,
@@ -67,12 +69,14 @@ from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.claims import ClaimProof
 from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
+from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.types.staking import Registration
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
+ANCHOR_POLL_SECONDS = 1.0
 POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
 LOSS_EVIDENCE_BLOCKS = 2
@@ -365,6 +369,40 @@ class Client(RpcCaller):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
         raise _make_timeout(bundle_id, seconds)
+
+    async def get_bridge_status(self) -> BridgeStatusResponse:
+        """Return the node's unverified report on deposits and checkpoints. The network must have an L1."""
+        return await self.request(methods.BRIDGE_STATUS, methods.NoParams())
+
+    async def wait_for_anchored(self, bundle_id: Digest, seconds: float = math.inf) -> VerifiedReceipt:
+        """Like `wait_for_final`, but also wait until a checkpoint in a finalized L1 block covers the outcome (B3).
+
+        This takes up to an epoch plus the L1's time to finality. A state proof shows that a quorum has seen it.
+
+        Raises:
+            LocalError: The network has no L1, or its contract was frozen before it covered the outcome.
+        """
+        if self.genesis.l1 is None:
+            raise LocalError("this network has no L1, so nothing is ever anchored", check="l1")
+        with anyio.move_on_after(seconds):
+            # Nodes may prune the receipt before it is anchored, so it is fetched only once.
+            receipt = await self.wait_for_final(bundle_id, math.inf)
+            while True:
+                if await self._is_anchored(receipt.decided_height):
+                    return receipt
+                await anyio.sleep(ANCHOR_POLL_SECONDS)
+        raise NotFinalError(bundle_id, f"is not anchored after {seconds:g} s; it may still become anchored")
+
+    async def _is_anchored(self, height: Height) -> bool:
+        try:
+            is_frozen = (await self.get_state_proof("state", rollup=SYSTEM_NAME, key=BRIDGE_FROZEN_KEY)).value
+            anchored = await self.get_state_proof("state", rollup=SYSTEM_NAME, key=ANCHORED_HEIGHT_KEY)
+        except (VerificationError, DecodeError, UnreachableError, ResponseError):
+            self.switch_endpoint()
+            return False
+        if is_frozen and int(anchored.value or 0) < height:
+            raise LocalError(f"the L1 contract was frozen before it covered height {height}", check="l1.frozen")
+        return int(anchored.value or 0) >= height
 
     async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
         """Poll until a valid proof arrives, switching nodes after any error or invalid proof."""

@@ -10,7 +10,7 @@ from hashlib import sha256
 import trio
 
 from sequencer.api.encoding import Amount
-from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, StatusResponse
+from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StatusResponse
 from sequencer.consensus.vote_history import ViewVotes
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.errors import LocalError
@@ -365,6 +365,9 @@ class InMemoryBackend:
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         return self.evidence
+
+    def get_l1_reader_status(self) -> L1ReaderStatus | None:
+        return None
 
     def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
         if not self._is_devnet:

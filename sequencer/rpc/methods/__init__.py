@@ -7,7 +7,7 @@ from typing import Any
 
 from sequencer.api import methods
 from sequencer.rpc.dispatch import Handler
-from sequencer.rpc.methods import blocks, bundles, claims, network, proofs, state, transactions
+from sequencer.rpc.methods import blocks, bridge, bundles, claims, network, proofs, state, transactions
 
 _BINDINGS = (
     Handler(methods.SEND_TRANSACTION, transactions.send_transaction),
@@ -24,6 +24,7 @@ _BINDINGS = (
     Handler(methods.GET_CLAIMS, claims.get_claims),
     Handler(methods.GET_SOLVENCY, claims.get_solvency),
     Handler(methods.STATUS, network.get_status),
+    Handler(methods.BRIDGE_STATUS, bridge.get_bridge_status),
     Handler(methods.VALIDATORS, network.get_validators),
     Handler(methods.GET_EPOCH_CHANGES, network.get_epoch_changes),
     Handler(methods.VOTES, network.get_votes),

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from sequencer.api import results
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import IdParams
 from sequencer.api.transactions import get_rollup_name
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.rpc.dispatch import CallContext
+from sequencer.rpc.methods.bridge import get_finality
 from sequencer.rpc.methods.transactions import make_failure_infos
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.executed import RollupVerdict
@@ -31,7 +34,7 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.Bun
     call.charge(TRACE_UNITS)
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
-    return make_bundle_receipt(trace, proof, call.backend.genesis)
+    return replace(make_bundle_receipt(trace, proof, call.backend.genesis), finality=await get_finality(call, proof))
 
 
 def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> results.BundleReceiptResponse:

@@ -23,6 +23,7 @@ from sequencer.errors import DecodeError
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.rpc.dispatch import CallContext
+from sequencer.rpc.methods.bridge import get_finality
 from sequencer.types.effects import SubmissionResult
 from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Reason, Rejection, Status
@@ -166,6 +167,7 @@ async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptRes
         is_final=proof is not None,
         legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
         proof=proof,
+        finality=await get_finality(call, proof),
     )
 
 

@@ -18,7 +18,7 @@ GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
 HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
 HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
-    ("alarm", "observer_reason", "executor", "sync_state", "clock_skew_ms")
+    ("alarm", "inbox_halt_reason", "observer_reason", "executor", "sync_state", "clock_skew_ms")
 )
 
 
@@ -30,6 +30,7 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"role": "full", "peers": ()}, {"no_peers"}),
         ({"role": "full", "peers": (1,), "is_behind": True}, {"catching_up"}),
         ({"alarm": "diverged"}, {"alarm"}),
+        ({"inbox_halt_reason": "block 7 changed"}, {"l1_finality_violated"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
         (
             {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=True, dispute=None)},

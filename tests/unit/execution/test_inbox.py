@@ -1,0 +1,269 @@
+"""The execution of INBOX items, deposits and forced items (B3-B5, B8)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from sequencer.codec import U64_MAX
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import LocalError
+from sequencer.ethereum.state import read_account, read_head
+from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.proofs import build_receipt
+from sequencer.light import verify_receipt
+from sequencer.types import inbox
+from sequencer.types.bundle import Bundle, Operation
+from sequencer.types.executed import ExecutedBlock
+from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Entry, ForcedItem, Freeze, Segment, compute_entry_id
+from sequencer.types.item import check_item, insert_inbox_entries
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
+from tests.support import evm
+from tests.support.execution import (
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    GAMMA,
+    UNFUNDED_ACCOUNT,
+    make_leg,
+    set_key,
+    sign_certificate,
+    sign_token,
+    transfer,
+    verify_token,
+)
+from tests.support.external_rollups import (
+    DELTA,
+    EXTERNAL_GENESIS,
+    ExternalHarness,
+    burn,
+    declare,
+    mint,
+    write_leg,
+    yes_verdict,
+)
+from tests.support.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+
+EVM_ALICE = evm.ALICE.rjust(32, b"\0")
+EVM_ROLLUP = evm.ROLLUPS[evm.CHAIN_A]
+
+
+class Bridge(ExternalHarness):
+    def __init__(self, **parameters: Any) -> None:
+        genesis = replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, **parameters))
+        super().__init__(add_l1(genesis), runs=frozenset([DELTA]))
+
+    def certify(self, *entries: Entry, **options: Any) -> bytes:
+        return certify_segment(self.genesis, make_next_segment(self.engine, *entries), **options)
+
+    def run_bytes(self, *items: bytes) -> list[str]:
+        """Execute a block and return the reason or else the status of each item."""
+        block = self.execute_items([(each, check_item(each, self.genesis.item_rules, verify_token)) for each in items])
+        assert matches_commitment(block)
+        return describe(block)
+
+    def enter(self, *entries: Entry) -> list[str]:
+        return self.run_bytes(self.certify(*entries))[1:]
+
+    def force(self, bundle: Bundle) -> ForcedItem:
+        return ForcedItem(L1_SENDER, self.check(bundle)[0])
+
+
+def describe(block: ExecutedBlock) -> list[str]:
+    return [result.reason or result.status.name for result in block.results]
+
+
+def deposit(rollup: int, gwei: int, recipient: bytes = ALICE) -> Deposit:
+    return Deposit(L1_SENDER, rollup, recipient, gwei)
+
+
+def test_B4_entries_run_at_the_position_of_their_item_and_have_receipts() -> None:
+    bridge = Bridge()
+    early, forced, late = (bridge.bundle(make_leg(ALPHA, transfer(BOB, 2, "eth"))) for _ in range(3))
+    entries: list[Entry] = [deposit(ALPHA, 5), bridge.force(forced), deposit(99, 1), AcceptedCheckpoint(0, 7), Freeze()]
+    items = (bridge.check(early)[0], bridge.certify(*entries), bridge.check(late)[0])
+    assert bridge.run_bytes(*items)[1:] == ["COMMIT"] * 3 + ["BAD_DESTINATION"] + ["COMMIT"] * 3
+    assert bridge.get_balance(ALPHA, BOB, "eth") == 4
+    keys = (inbox.INBOX_COUNT_KEY, inbox.ANCHORED_EPOCHS_KEY, inbox.ANCHORED_HEIGHT_KEY, inbox.BRIDGE_FROZEN_KEY)
+    assert [bridge.get(0, key) for key in keys] == [5, 1, 7, 1]
+    block = bridge.blocks[-1]
+    assert insert_inbox_entries(items, block.results)[3::4] == (bridge.check(forced)[0], items[2])
+    certificate = sign_certificate(block.commitment, genesis=bridge.genesis)
+    for index, entry in enumerate(entries):
+        item_id = forced.id if isinstance(entry, ForcedItem) else compute_entry_id(index, entry)
+        receipt = verify_receipt(build_receipt(block, (), certificate, item_id), bridge.genesis, verify_ed25519)
+        assert (receipt.index, receipt.rollups) == (index + 2, (ALPHA,) if index < 2 else ())
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ({"signers": (0, 1)}, "BAD_SIGNATURE"),
+        ({"signers": (0, 1, 1)}, "BAD_SIGNATURE"),
+        ({"signers": (2, 1, 0)}, "BAD_SIGNATURE"),
+        ({"epoch": 1}, "STALE"),
+    ],
+)
+def test_B4_segment_without_a_quorum_of_the_current_epoch_has_no_effect(options: dict[str, Any], reason: str) -> None:
+    bridge = Bridge()
+    assert bridge.run_bytes(bridge.certify(deposit(ALPHA, 5), **options)) == [reason]
+    assert bridge.get(0, inbox.ETHER_DEPOSITED_KEY) is None
+
+
+def test_B4_outsiders_or_altered_entries_cannot_invent_a_deposit() -> None:
+    bridge = Bridge()
+    outsider = replace(bridge.genesis.validators[2], public_key=BOB)
+    segment = make_next_segment(bridge.engine, deposit(ALPHA, 5))
+    message = segment.compute_signing_bytes(bridge.genesis.chain_id, 0)
+    keys = [each.public_key for each in (*bridge.genesis.validators[:2], outsider)]
+    foreign = inbox.encode_inbox_item(segment, 0, [(key, sign_token(key, message)) for key in keys])
+    altered = bridge.certify(deposit(ALPHA, 5)).replace(deposit(ALPHA, 5).to_bytes(), deposit(ALPHA, 6).to_bytes())
+    assert bridge.run_bytes(foreign, altered) == ["BAD_SIGNATURE"] * 2
+
+
+def test_B4_block_admits_only_the_next_segment_and_only_one() -> None:
+    bridge = Bridge()
+    segment = make_next_segment(bridge.engine, deposit(ALPHA, 5))
+    first = certify_segment(bridge.genesis, segment)
+    second = certify_segment(bridge.genesis, Segment(1, segment.inbox_hash, segment.entries))
+    forked = certify_segment(bridge.genesis, Segment(1, bytes(32), segment.entries))
+    assert bridge.run_bytes(second, first, first, second) == ["STALE", "COMMIT", "COMMIT", "STALE", "STALE"]
+    assert bridge.run_bytes(first, forked, second) == ["STALE", "STALE", "COMMIT", "COMMIT"]
+    assert bridge.get_balance(ALPHA, ALICE, "eth") == 10
+
+
+def test_B4_segments_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -> None:
+    small, large = ForcedItem(L1_SENDER, b"x"), ForcedItem(L1_SENDER, bytes(4_096))
+    entries = [deposit(1, 1)] * 70 + [small] * 17 + [large] * 11 + [deposit(1, 1)] * 60 + [large] * 2
+    segments = list(inbox.cut_segments(Segment(0, bytes(32), tuple(each.to_bytes() for each in entries))))
+    assert [len(segment.entries) for segment in segments] == [64, 22, 64, 10]
+    votes = [(bytes(32), bytes(64))] * MAX_COMMITTEE_SIZE
+    assert len(inbox.encode_inbox_item(segments[2], U64_MAX, votes)) + 1_024 < MAX_ITEM_BYTES
+
+
+def test_B5_deposit_waits_for_a_pending_bundle_survives_a_restore_and_reaches_an_external_rollup() -> None:
+    bridge = Bridge(max_pending_items_per_rollup=1, max_joint_bundles_per_rollup=1)
+    holder = bridge.bundle(make_leg(DELTA, set_key("kv/a")))
+    bridge.run(holder)
+    assert bridge.enter(deposit(DELTA, 5), deposit(BETA, 3)) == ["PENDING", "COMMIT"]
+    assert (bridge.get(0, "in_transit/eth"), bridge.get(0, f"reserve/{BETA}/eth")) == (5, 3)
+    bridge.restart()
+    bridge.run(yes_verdict(holder))
+    assert (bridge.get(0, "in_transit/eth"), bridge.get(0, f"reserve/{DELTA}/eth")) == (None, 5)
+    assert bridge.get_balance(DELTA, ALICE, "eth") == 5
+
+
+def test_B5_deposit_with_a_bad_destination_becomes_a_withdrawal_of_its_sender() -> None:
+    bridge = Bridge()
+    assert bridge.enter(deposit(0, 1), deposit(GAMMA, 2), deposit(99, 4), deposit(ALPHA, 0)) == ["BAD_DESTINATION"] * 4
+    assert bridge.get(0, f"withdrawn/{L1_SENDER.hex()}") == bridge.get(0, inbox.ETHER_DEPOSITED_KEY) == 7
+
+
+def test_B5_nothing_but_a_deposit_creates_ether() -> None:
+    bridge = Bridge()
+    assert bridge.enter(bridge.force(bridge.bundle(make_leg(ALPHA, mint(5, "eth"))))) == ["UNBALANCED"]
+    lie = bridge.bundle(
+        make_leg(DELTA, burn(5, "eth")),
+        make_leg(ALPHA, mint(5, "eth"), access=declare(write=[f"balance/eth/{ALICE.hex()}"])),
+        channel=1,
+    )
+    bridge.run(lie, yes_verdict(lie))
+    assert bridge.get_reasons() == ["RESERVE:delta"]
+    assert bridge.enter(deposit(ALPHA, U64_MAX)) == ["COMMIT"]
+    assert bridge.run_bytes(bridge.certify(deposit(BETA, 1))) == ["RESERVE"]
+
+
+def test_B5_genesis_with_an_l1_and_unbacked_ether_is_rejected() -> None:
+    genesis = add_l1(evm.make_evm_genesis())
+    funded = replace(genesis.rollups[0], state=((f"balance/eth/{ALICE.hex()}", 1),))
+    for rollups in ((funded,), evm.make_evm_genesis().rollups):
+        ExecutionEngine(replace(genesis, rollups=rollups, l1=None))
+        with pytest.raises(LocalError, match="must hold no ether"):
+            ExecutionEngine(replace(genesis, rollups=rollups))
+
+
+def test_B8_forced_items_pay_nothing_and_ignore_a_full_state() -> None:
+    bridge = Bridge(max_state_bytes=1, fee_per_state_byte=100)
+    poor = bridge.bundle(make_leg(ALPHA, set_key("kv/a"), signer=UNFUNDED_ACCOUNT), payer=UNFUNDED_ACCOUNT)
+    payment = bridge.bundle(make_leg(0, Operation("pay", (UNFUNDED_ACCOUNT, 9))))
+    assert describe(bridge.run(poor, payment)) == ["UNFUNDED", "STATE_FULL"]
+    assert bridge.enter(bridge.force(poor), bridge.force(payment), bridge.force(poor)) == [
+        "COMMIT",
+        "COMMIT",
+        "SEQUENCE_USED",
+    ]
+    assert (bridge.get(ALPHA, "kv/a"), bridge.engine.get_fee_balance(UNFUNDED_ACCOUNT)) == (1, 9)
+    assert bridge.get(0, "burned") is None
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_B8_forced_bundle_waits_in_a_full_table_and_owes_nothing(is_restored: bool) -> None:
+    bridge = Bridge(max_pending_items_per_rollup=1, max_joint_bundles_per_rollup=1, fee_per_state_byte=100)
+    holder = bridge.bundle(write_leg(DELTA, "a"), write_leg(ALPHA, "a"))
+    forced = bridge.bundle(write_leg(ALPHA, "a", "b", value=7, signer=BOB), payer=BOB)
+    assert describe(bridge.run(holder, forced)) == ["PENDING", "PENDING_FULL"]
+    balance = bridge.engine.get_fee_balance(BOB)
+    assert bridge.enter(bridge.force(forced)) == ["PENDING"]
+    if is_restored:
+        bridge.restart()
+    bridge.run(yes_verdict(holder))
+    assert (bridge.get(ALPHA, "kv/a"), bridge.engine.get_fee_balance(BOB)) == (7, balance)
+    assert (bridge.get(0, "held"), bridge.get(0, f"forced/{forced.id.hex()}")) == (None, None)
+
+
+def test_B8_forced_only_bundle_cannot_be_spent_by_a_validator_and_aborts_atomically() -> None:
+    bridge = Bridge()
+    legs = (make_leg(ALPHA, set_key("kv/a")), make_leg(BETA, transfer(BOB, 1, "eth")))
+    bundle = bridge.make_bundle(*legs, valid_from=U64_MAX, valid_until=U64_MAX)
+    assert describe(bridge.run(bundle)) == ["NOT_YET_VALID"]
+    assert bridge.enter(bridge.force(bundle))[0].startswith("NO:beta:INSUFFICIENT")
+    assert bridge.get(ALPHA, "kv/a") is None
+
+
+def test_B8_invalid_bytes_are_consumed_without_effect() -> None:
+    bridge = Bridge()
+    forged = bridge.check(bridge.bundle(make_leg(ALPHA, set_key("kv/a"))))[0][:-1] + b"?"
+    items = (b"", b"\x93\x01", forged, bridge.certify(deposit(ALPHA, 5)))
+    reasons = bridge.enter(*(ForcedItem(L1_SENDER, item) for item in items))
+    assert reasons == ["UNKNOWN_KIND", "MALFORMED", "BAD_SIGNATURE", "UNKNOWN_KIND"]
+    assert (bridge.get(0, inbox.INBOX_COUNT_KEY), bridge.get(0, inbox.ETHER_DEPOSITED_KEY)) == (4, None)
+
+
+def enter_evm(harness: evm.EvmHarness, *entries: Entry) -> list[str]:
+    block = harness.run(certify_segment(harness.genesis, make_next_segment(harness.engine, *entries)), step_work=1)
+    assert matches_commitment(block)
+    return describe(block)[1:]
+
+
+def test_B5_deposit_to_an_evm_rollup_credits_wei_and_seals_a_block() -> None:
+    harness = evm.EvmHarness(add_l1(evm.make_evm_genesis()))
+    entries = (deposit(EVM_ROLLUP, 5, EVM_ALICE), deposit(EVM_ROLLUP, 2, b"\1" + EVM_ALICE[1:]))
+    assert enter_evm(harness, *entries) == ["COMMIT", "BAD_DESTINATION"]
+    state = harness.engine.get_state(EVM_ROLLUP)
+    assert (read_head(state).number, read_account(state, evm.ALICE).balance) == (1, 5 * 10**9)
+    assert harness.get(0, f"reserve/{EVM_ROLLUP}/eth") == 5
+
+
+def test_B8_forced_transactions_ignore_the_gas_budget_and_a_full_state_but_have_a_gas_limit() -> None:
+    harness = evm.EvmHarness(add_l1(evm.make_evm_genesis(evm_gas_burst=1, evm_gas_per_second=1, max_state_bytes=1)))
+    enter_evm(harness, *(deposit(rollup, 10**9, EVM_ALICE) for rollup in evm.ROLLUPS.values()))
+    first, plain = (evm.encode_plain(harness.make(value=1)) for _ in range(2))
+    marked = evm.encode_plain(harness.make(value=1, access_list=((inbox.FORCED_ONLY_ADDRESS, ()),)))
+    assert describe(harness.run(first, plain, marked)) == ["STATE_FULL", "GAS_FULL", "BAD_BINDING"]
+    bundle = harness.encode_bundle(harness.make(value=1), harness.make(evm.CHAIN_B, value=1))
+    heavy = evm.encode_plain(harness.make(gas=inbox.MAX_FORCED_GAS + 1))
+    forced = (ForcedItem(L1_SENDER, item) for item in (plain, marked, bundle, heavy))
+    assert enter_evm(harness, *forced) == ["COMMIT"] * 3 + ["OVERSIZE"]
+    assert [harness.get_account(chain, evm.BOB).balance for chain in evm.ROLLUPS] == [3, 1]
+
+
+def test_B4_inbox_item_is_unknown_on_a_network_without_an_l1() -> None:
+    item = certify_segment(EXTERNAL_GENESIS, Segment(0, bytes(32), (Freeze().to_bytes(),)))
+    checked = check_item(item, EXTERNAL_GENESIS.item_rules, verify_token)
+    assert isinstance(checked, Rejection)
+    assert checked.reason is Reason.UNKNOWN_KIND
