@@ -5,7 +5,8 @@ The replica passes in candidates from its own components and evidence from peers
 
 An equivocator may send its two messages to different nodes. A node therefore also reports a lone signature that
 disagrees with its own data, so that a peer with the other signature can build the evidence. To bound the work that
-peers can cause, evidence is verified only if it would be stored, and storage is limited per signer.
+peers can cause, evidence is verified only if it would be stored, and storage is limited per signer. Evidence expires
+when the node forgets the committee of its epoch, after which it cannot be added again.
 
 A lane is one validator's hash chain of batches.
 """
@@ -17,11 +18,14 @@ from collections.abc import Callable, Iterable
 
 from sequencer.crypto.signatures import Verifier
 from sequencer.errors import DecodeError, PeerError, UnknownEpochError, VerificationError
+from sequencer.types.accusation import ConsensusOffence, make_consensus_offence
 from sequencer.types.committee import CommitteeSource
-from sequencer.types.effects import BanPeer, Broadcast, Effect, Send, StoreEvidence
+from sequencer.types.effects import BanPeer, Broadcast, Effect, OutputQueue, Send, StoreEvidence
 from sequencer.types.evidence import (
+    Equivocation,
     Evidence,
     EvidenceKind,
+    InvalidBatch,
     SignedDigest,
     decode_evidence,
     encode_evidence,
@@ -36,6 +40,10 @@ MAX_EVIDENCE_PER_KIND = 4
 """The limit on stored equivocations per signer and kind."""
 MAX_INVALID_OBJECTS_PER_SIGNER = 1
 """Evidence of an invalid object has a lower limit because it can contain a whole batch payload (X7)."""
+MAX_INVALID_OBJECT_BYTES = 64 << 20
+"""The limit on the payloads in all such evidence. It is not slashable, so key rotation would multiply it for free."""
+MAX_REDUNDANT_EVIDENCE = 4_096
+"""Once the pool holds this many pieces, it accepts only the first equivocation of each key, which suffices to slash."""
 MAX_RELAYED_EVIDENCE_BYTES = 16 << 10
 """Larger evidence is broadcast once by the node that finds it and is not relayed."""
 MAX_EVIDENCE_ON_CONNECT = 32
@@ -68,8 +76,12 @@ class EvidencePool:
         on_fork: Callable[[ValidatorIndex], None],
         committees: CommitteeSource | None = None,
         epoch: Epoch = 0,
+        is_verified: bool = False,
     ) -> None:
-        """Load the `stored` evidence. `on_fork` is called with each validator that forks its lane in `epoch` (X5)."""
+        """Load the `stored` evidence. `on_fork` is called with each validator that forks its lane in `epoch` (X5).
+
+        `is_verified` says that `stored` comes from the previous pool and not from the disk.
+        """
         self._genesis = genesis
         self._committees = committees or genesis
         self._epoch = epoch
@@ -77,6 +89,13 @@ class EvidencePool:
         self._verifier = verifier
         self._on_fork = on_fork
         self._held: dict[OffenceKey, Evidence] = {}
+        self._counts: Counter[tuple[EvidenceKind, bytes]] = Counter()
+        self._equivocators: set[bytes] = set()
+        self._forked: set[bytes] = set()
+        """The keys that have forked their lane in this epoch."""
+        self._payload_bytes = 0
+        self.offences: OutputQueue[ConsensusOffence] = OutputQueue()
+        """The first equivocation of each key, for the `Accuser` (K3)."""
         self._reported: dict[ValidatorIndex, deque[tuple[SignatureKind, int, int]]] = {}
         """The (kind, number, time in milliseconds) of the latest reports about each signer."""
         self.rejected = 0
@@ -86,19 +105,22 @@ class EvidencePool:
         self.undecodable = 0
         """The number of local candidates that failed an encoding round trip. Any such failure is a codec bug."""
         for evidence in stored:
-            self._restore(evidence)
+            self._restore(evidence, is_verified)
 
     @property
     def held(self) -> tuple[Evidence, ...]:
-        """All stored evidence, oldest first. Indices are stable."""
+        """All stored evidence, oldest first. Indices are stable until evidence expires."""
         return tuple(self._held.values())
 
     def get_bounds(self) -> TableBounds:
-        """Return the largest amount of evidence against one validator, and its limit (I11)."""
-        counts = Counter(key[1] for key in self._held)
+        """Return the largest amount of evidence against one validator in one epoch, and its limit (I11)."""
+        counts = Counter(key[1:3] for key in self._held)
         kinds = len(EvidenceKind) - 1
         bound = kinds * MAX_EVIDENCE_PER_KIND + MAX_INVALID_OBJECTS_PER_SIGNER
-        return {"evidence_per_signer": (max(counts.values(), default=0), bound)}
+        return {
+            "evidence_per_signer": (max(counts.values(), default=0), bound),
+            "evidence_payload_bytes": (self._payload_bytes, MAX_INVALID_OBJECT_BYTES),
+        }
 
     def on_candidates(self, candidates: Iterable[EvidenceCandidate], now: Instant) -> list[Effect]:
         """Verify locally detected candidates and return the effects that store and broadcast them."""
@@ -162,11 +184,12 @@ class EvidencePool:
             return False
         return signed.has_valid_signature(self._genesis.chain_id, committee, self._verifier)
 
-    def _restore(self, evidence: Evidence) -> None:
-        if not self._is_wanted(evidence):
+    def _restore(self, evidence: Evidence, is_verified: bool) -> None:
+        if self._find_new_key(evidence) is None or not (is_verified or self._is_wanted(evidence)):
             return
         try:
-            evidence.verify(self._genesis, self._verifier, self._committees)
+            if not is_verified:
+                evidence.verify(self._genesis, self._verifier, self._committees)
         except VerificationError:
             self.corrupt += 1
         else:
@@ -194,24 +217,43 @@ class EvidencePool:
         return [StoreEvidence(evidence)]
 
     def _add(self, evidence: Evidence) -> None:
-        self._held[self._make_key(evidence)] = evidence
-        if evidence.kind is EvidenceKind.DOUBLE_BATCH and evidence.epoch == self._epoch:
+        key = self._make_key(evidence)
+        self._held[key], public_key = evidence, key[1]
+        self._counts[key[:2]] += 1
+        self._payload_bytes += _count_payload_bytes(evidence)
+        if isinstance(evidence, Equivocation) and public_key not in self._equivocators:
+            self._equivocators.add(public_key)
+            self.offences.append(make_consensus_offence(evidence, public_key))
+        if self._is_current_fork(evidence):
+            self._forked.add(public_key)
             self._on_fork(evidence.signer)
 
-    def _is_wanted(self, evidence: Evidence) -> bool:
-        """Return whether the evidence is new, from a known epoch and within its signer's limit."""
+    def _is_current_fork(self, evidence: Evidence) -> bool:
+        return evidence.kind is EvidenceKind.DOUBLE_BATCH and evidence.epoch == self._epoch
+
+    def _find_new_key(self, evidence: Evidence) -> OffenceKey | None:
+        """Return the key of evidence that is new and from a known epoch."""
         try:
             key = self._make_key(evidence)
         except UnknownEpochError:
+            return None
+        return None if key in self._held else key
+
+    def _is_wanted(self, evidence: Evidence) -> bool:
+        """Return whether the evidence is new, from a known epoch and within the limits."""
+        if (key := self._find_new_key(evidence)) is None:
             return False
-        if key in self._held:
-            return False
-        is_invalid_object = evidence.kind is EvidenceKind.INVALID_OBJECT
-        limit = MAX_INVALID_OBJECTS_PER_SIGNER if is_invalid_object else MAX_EVIDENCE_PER_KIND
-        if sum(held[:2] == key[:2] for held in self._held) >= limit:
-            self.rejected += 1
-            return False
-        return True
+        is_equivocation, public_key = isinstance(evidence, Equivocation), key[1]
+        # A slashed validator serves for up to two more epochs, and its lane must be frozen in each.
+        is_needed = is_equivocation and public_key not in self._equivocators
+        is_needed |= self._is_current_fork(evidence) and public_key not in self._forked
+        has_room = (
+            self._counts[key[:2]] < (MAX_EVIDENCE_PER_KIND if is_equivocation else MAX_INVALID_OBJECTS_PER_SIGNER)
+            and len(self._held) < MAX_REDUNDANT_EVIDENCE
+            and self._payload_bytes + _count_payload_bytes(evidence) <= MAX_INVALID_OBJECT_BYTES
+        )
+        self.rejected += not (is_needed or has_room)
+        return is_needed or has_room
 
     def _report(self, signed: SignedDigest, now: Instant) -> list[Effect]:
         """Broadcast a suspicious signature once, subject to the rate limit."""
@@ -232,3 +274,7 @@ class EvidencePool:
         validators = self._committees.get_committee(evidence.epoch).validators
         public_key = validators[evidence.signer].public_key if evidence.signer < len(validators) else b""
         return (evidence.kind, public_key, evidence.epoch, evidence.number, type(evidence).__name__)
+
+
+def _count_payload_bytes(evidence: Evidence) -> int:
+    return len(evidence.payload) if isinstance(evidence, InvalidBatch) else 0

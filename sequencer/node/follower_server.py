@@ -98,15 +98,15 @@ class FollowerServer:
     ) -> None:
         """Create a server that gives priority to the peer ids in `allowed`.
 
-        `get_evidence` returns the node's evidence against validators. That sequence must be append-only.
+        `get_evidence` returns the node's evidence against validators. New evidence must be at the end.
         """
         self._allowed = allowed
         self.counters: Counter[str] = Counter()
         self._network = network
         self._store = store
         self._get_evidence = get_evidence
-        self._evidence_sent: Counter[str] = Counter()
-        """The length of the evidence prefix that each connected follower has been sent."""
+        self._evidence_sent: dict[str, tuple[int, Evidence]] = {}
+        """The index of the last evidence that each connected follower has been sent, and that evidence."""
         self._height: Height = 0
         self.lowest_requested: dict[str, Height] = {}
         """The lowest block height that each connected follower has requested, for metrics."""
@@ -185,9 +185,12 @@ class FollowerServer:
 
     def _send_evidence(self, peer_id: str) -> None:
         """Send the next few pieces of evidence that the follower has not received, skipping oversized ones (X1-X7)."""
-        start = self._evidence_sent[peer_id]
-        for evidence in self._get_evidence()[start : start + MAX_EVIDENCE_PER_RESPONSE]:
-            self._evidence_sent[peer_id] += 1
+        held, start = self._get_evidence(), 0
+        if peer_id in self._evidence_sent:
+            index, last = self._evidence_sent[peer_id]
+            start = index + 1 if last in held[index : index + 1] else 0  # Indices shift when evidence expires.
+        for index, evidence in enumerate(held[start : start + MAX_EVIDENCE_PER_RESPONSE], start):
+            self._evidence_sent[peer_id] = index, evidence
             payload = encode_message(EvidenceMessage(evidence))
             if len(payload) <= MAX_RELAYED_EVIDENCE_BYTES:
                 self._network.send(peer_id, "open", payload)

@@ -346,7 +346,8 @@ class NodeBackend:
         return self._replica.list_votes()
 
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
-        self._evidence.update(dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes)))
+        held = dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes))
+        self._evidence = {each: None for each in self._evidence if each in held} | held
         return tuple(self._evidence)
 
     def get_l1_reader_status(self) -> L1ReaderStatus | None:

@@ -24,6 +24,8 @@ from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.errors import UnknownEpochError
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.unbonding import get_staking_rules
+from sequencer.interop.accuser import Accuser
 from sequencer.interop.attestation_exchange import AttestationExchange
 from sequencer.interop.inbox_relay import InboxRelay
 from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
@@ -109,8 +111,17 @@ class Components:
         self._create_epoch_components(recovery, head, previous)
         evidence = recovery.evidence if previous is None else previous.evidence.held
         self.evidence: EvidencePool = EvidencePool(
-            genesis, self.index, config.verifier, evidence, self.lanes.freeze, self.follower, self.committee.epoch
+            genesis,
+            self.index,
+            config.verifier,
+            evidence,
+            self.lanes.freeze,
+            self.follower,
+            self.committee.epoch,
+            is_verified=previous is not None,
         )
+        add_to_lane = None if self.lanes.own is None else self.lanes.add_item
+        self.accuser = Accuser(self.engine, get_staking_rules(genesis), self.committee, self.index, add_to_lane)
         if previous is None:
             self._create_long_lived()
         else:

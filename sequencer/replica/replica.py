@@ -293,7 +293,7 @@ class Replica:
         return self._consensus.list_votes()
 
     def get_evidence(self) -> tuple[Evidence, ...]:
-        """Return the verified evidence against validators, oldest first. Indices are stable (X1-X7)."""
+        """Return the verified evidence against validators, oldest first (X1-X7)."""
         return self._components.evidence.held
 
     def get_bounds(self, now: Instant) -> TableBounds:

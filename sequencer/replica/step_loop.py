@@ -68,6 +68,10 @@ class StepLoop:
             lag = max(lag, components.certifier.certified_height - components.engine.height)
             effects.extend(components.relay.poll(lag, now))
             effects.extend(components.attestations.poll(lag, now))
+            if components.evidence.offences:
+                components.accuser.add(components.evidence.offences.drain())
+            if lag <= components.config.genesis.parameters.max_delivery_lag:
+                components.accuser.poll(now)
             if lag <= components.config.genesis.parameters.max_delivery_lag:
                 components.inbox.poll(None if components.keys is None else components.keys.signer, now)
             self._collect(components.inbox.effects, effects)
