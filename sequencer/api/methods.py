@@ -22,6 +22,7 @@ from sequencer.errors import DecodeError
 MAX_ITEMS_PER_CALL = 1_000
 MAX_EVIDENCE_PER_QUERY = 100
 MAX_EPOCH_CHANGES_PER_QUERY = 100
+MAX_SLASHINGS_PER_QUERY = 100
 MAX_WAIT_MS = 9_000
 """The longest wait for finality. It is below the server's request deadline of 10 s."""
 
@@ -143,6 +144,19 @@ class EvidenceParams(StrictStruct, frozen=True):
 
     start: U64 | None = field(name="from", default=None)
     limit: Annotated[int, Meta(ge=1, le=MAX_EVIDENCE_PER_QUERY)] | None = None
+
+
+class StakesParams(StrictStruct, frozen=True):
+    """Selects one account, or by default all candidates and the members of the current and next committees."""
+
+    account: Hex32 | None = None
+
+
+class SlashingsParams(StrictStruct, frozen=True):
+    """Selects a page of slashings by index."""
+
+    start: U64 | None = field(name="from", default=None)
+    limit: Annotated[int, Meta(ge=1, le=MAX_SLASHINGS_PER_QUERY)] | None = None
 
 
 class EpochParams(StrictStruct, frozen=True):
@@ -290,6 +304,10 @@ GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[resul
 """Returns the proofs that consecutive epochs have ended, which light clients follow. An empty list marks the end."""
 BRIDGE_STATUS = Method("seq_bridgeStatus", NoParams, results.BridgeStatusResponse, (ErrorCode.UNSUPPORTED,))
 """Returns the progress of deposits and checkpoints. It fails on a network without an L1."""
+GET_STAKES = Method("seq_getStakes", StakesParams, results.StakesResponse)
+"""Returns the stakes of the validators and candidates, or that of one account."""
+GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[results.SlashingInfo])
+"""Returns a page of slashings, oldest first. An empty list marks the end."""
 VOTES = Method("seq_votes", NoParams, list[results.ViewInfo])
 """Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])

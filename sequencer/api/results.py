@@ -533,6 +533,55 @@ class ValidatorsResponse(Struct, frozen=True):
     """One cycle of leaders as validator indices. The leader of view v is at position v modulo the length (E7)."""
 
 
+class StakeInfo(Struct, frozen=True):
+    """An account's stake in fee units, and the voting power of its validator."""
+
+    account: Hex32
+    name: str | None
+    """None if the account has not registered keys."""
+    bonded: Amount
+    unbonding: Amount
+    is_slashed: bool
+    power: int
+    next_power: int
+    """The power in the next epoch. A change of stake shows here only after the current epoch has ended (E1)."""
+    release_epoch: int | None
+    """The unbonding stake is released no earlier than at the start of this epoch (K4)."""
+    release_time_ms: int | None
+    """Nor is it released before this block time, which is None until the stake's last epoch has ended."""
+
+
+class StakesResponse(Struct, frozen=True):
+    """The stakes after a block."""
+
+    height: U64
+    epoch: int
+    stake_unit: Amount
+    """The least stake that gives voting power."""
+    total_staked: Amount
+    """The bonded and unbonding stake of all accounts."""
+    slashing_count: int
+    stakes: tuple[StakeInfo, ...]
+
+
+class SlashingInfo(Struct, frozen=True):
+    """An account that has lost its stake because its validator equivocated (K3)."""
+
+    index: int
+    account: Hex32
+    name: str | None
+    rule: str
+    """The offence: `X1` to `X6`, or `B1` for two L1 checkpoints."""
+    epoch: int
+    """The epoch of the offence."""
+    height: U64
+    """The block that ordered the accusation."""
+    amount: Amount
+    accuser: Hex32
+    reward: Amount
+    """The part of `amount` that the accuser received. The rest was burned."""
+
+
 class ViewInfo(Struct, frozen=True):
     """The indices of the validators from which the node has seen each kind of vote in one view."""
 

@@ -36,7 +36,8 @@ class Accuser:
         self._engine = engine
         self._rules = rules
         self._account = None if own_index is None else committee.validators[own_index].account
-        self._inclusion = RankedInclusion(own_index, committee.size, add_to_lane, ACCUSATION_HEIGHTS_PER_RANK)
+        self._inclusion = RankedInclusion(None, committee.size, None, ACCUSATION_HEIGHTS_PER_RANK)
+        self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
         self._offences: dict[bytes, ConsensusOffence] = {}
         self._polled_height: Height | None = None
 

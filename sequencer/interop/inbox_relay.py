@@ -81,7 +81,7 @@ class InboxRelay:
         if committee.epoch != self._committee.epoch:
             self._votes, self._verified, self._candidate = {}, {}, None
         self._committee, self._own_index, self._is_changed = committee, own_index, True
-        self._inclusion.rebind(own_index, committee.size, add_to_lane)
+        self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
 
     def on_entries(self, block: Segment) -> None:
         """Store the segments of a finalized L1 block that continue `position`, as far as there is room."""

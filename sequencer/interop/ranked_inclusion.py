@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from sequencer.mempool.mempool import AddToLane
 from sequencer.mempool.ranking import compute_rank
-from sequencer.types.primitives import Digest, Height, Instant, ValidatorIndex
+from sequencer.types.primitives import Digest, Epoch, Height, Instant, ValidatorIndex
 
 HEIGHTS_PER_RANK = 2
 """The default delay in blocks between successive ranks. It is short because verdicts have deadlines."""
@@ -67,6 +67,8 @@ class RankedInclusion:
         self._own_index = own_index
         self._committee_size = committee_size
         self._add_to_lane = add_to_lane
+        self._epoch: Epoch = 0
+        """Rotates the ranks. Turns restart in each epoch, which may be too short to get past a faulty rank 0."""
         self._turns: dict[Digest, _Turn] = {}
         self._height: Height = 0
         self._subjects: set[Digest] = set()
@@ -93,9 +95,12 @@ class RankedInclusion:
         """The number of tracked items."""
         return len(self._turns)
 
-    def rebind(self, own_index: ValidatorIndex | None, committee_size: int, add_to_lane: AddToLane | None) -> None:
+    def rebind(
+        self, own_index: ValidatorIndex | None, committee_size: int, add_to_lane: AddToLane | None, epoch: Epoch = 0
+    ) -> None:
         """Switch to the lane of a snapshot or of a new epoch. Items in the old lanes become eligible again (R2, E5)."""
         self._own_index, self._committee_size, self._add_to_lane = own_index, committee_size, add_to_lane
+        self._epoch = epoch
         self._seen.clear()
         self._turns.clear()
 
@@ -149,5 +154,5 @@ class RankedInclusion:
             self.postponed += 1
             return None
         rank = compute_rank(candidate.subject, self._own_index, self._committee_size)
-        rank = (rank - candidate.rank_offset) % self._committee_size
+        rank = (rank - candidate.rank_offset - self._epoch) % self._committee_size
         return _Turn(height + rank * self._heights_per_rank, is_first=rank == 0)

@@ -45,6 +45,7 @@ from sequencer.rpc.backend import (
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
 from sequencer.rpc.limits import RETRY_AFTER_MS
+from sequencer.state.state_tree import StateTree
 from sequencer.types.bundle import MAX_CHANNEL
 from sequencer.types.commitment import MAX_CHAIN_LENGTH
 from sequencer.types.effects import SubmissionResult, SubmissionStatus
@@ -278,6 +279,10 @@ class NodeBackend:
         engine = self._get_engine_for(rollup)
         read_height = min(self._publisher.height, engine.height) if height is None else height
         return self._read_history(engine.list_entries, read_height, rollup, prefix)
+
+    async def get_system_state(self) -> tuple[Height, StateTree]:
+        await cpu_checkpoint()
+        return self._replica.engine.height, self._replica.engine.get_state(SYSTEM_NAMESPACE)
 
     async def get_account(self, address: Address) -> AccountResponse:
         await cpu_checkpoint()

@@ -405,9 +405,10 @@ class Components:
         has_lane, size = self.lanes.own is not None, self.committee.size
         add_to_lane = self.lanes.add_item if has_lane else None
         self.mempool.rebind(size, self.index, self.engine, add_to_lane)
-        self._delivery_inclusion.rebind(self.index, size, add_to_lane)
-        self._certificate_inclusion.rebind(self.index, size, self.lanes.add_certificate if has_lane else None)
-        self.inbox.rebind(self.committee, self.index, self.lanes.add_certificate if has_lane else None)
+        self._delivery_inclusion.rebind(self.index, size, add_to_lane, self.committee.epoch)
+        add_certificate = self.lanes.add_certificate if has_lane else None
+        self._certificate_inclusion.rebind(self.index, size, add_certificate, self.committee.epoch)
+        self.inbox.rebind(self.committee, self.index, add_certificate)
         self.update_inbox()
         self.update_block_sync()
 

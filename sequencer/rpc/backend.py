@@ -22,6 +22,7 @@ from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx
 from sequencer.rpc.bundle_trace import BundleTrace
+from sequencer.state.state_tree import StateTree
 from sequencer.types.claims import EpochClaims
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.committee import Committee
@@ -143,6 +144,9 @@ class RpcBackend(Protocol):
     async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
         """Scan the state of a rollup (0 for the system state) for keys with a prefix. Raises like `get_state`."""
 
+    async def get_system_state(self) -> tuple[Height, StateTree]:
+        """Return the latest executed height and its system state."""
+
     async def get_account(self, address: Address) -> AccountResponse:
         """Return a payer's latest fee balance and sequence numbers. They are zero for an unknown payer."""
 
@@ -176,7 +180,7 @@ class RpcBackend(Protocol):
         """Return who voted in the latest views, up to the current one."""
 
     def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
-        """Return the evidence against validators and executors. Indices are stable while the node runs."""
+        """Return the evidence against validators and executors. Indices are stable until evidence expires."""
 
     def get_l1_reader_status(self) -> L1ReaderStatus | None:
         """Return the state of the node's L1 connection, or None if it has none."""

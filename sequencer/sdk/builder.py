@@ -18,7 +18,9 @@ from sequencer.errors import LocalError
 from sequencer.execution.vm.registry import make_vm_factory
 from sequencer.plugins import load_rollup_vm
 from sequencer.state.state_tree import StateTree
+from sequencer.types.accusation import Offence
 from sequencer.types.bundle import (
+    ACCUSE,
     BOND,
     MAX_ACCESS_KEYS_PER_LEG,
     MAX_CONDITIONS_PER_LEG,
@@ -161,6 +163,10 @@ class BundleBuilder:
     def add_withdrawal(self, rollup: str, signer: Account | Address, payee: bytes, gwei: int) -> BundleBuilder:
         """Append a leg that withdraws ether from an embedded built-in rollup to an L1 address (B6)."""
         return self.add_leg(rollup, signer, [operation(WITHDRAW, payee, gwei)])
+
+    def add_accusation(self, payer: Account | Address, offence: Offence) -> BundleBuilder:
+        """Append a system operation that slashes an equivocator and pays 5% of its stake to the payer (K3)."""
+        return self.add_system_operation(payer, operation(ACCUSE, encode(offence)))
 
     def add_system_operation(self, payer: Account | Address, call: Operation) -> BundleBuilder:
         """Append a leg on the system state. It must be the only leg and have no dependencies (A27)."""

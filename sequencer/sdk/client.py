@@ -28,6 +28,8 @@ from sequencer.api.results import (
     DevAccount,
     ReceiptResponse,
     SimulationResponse,
+    SlashingInfo,
+    StakesResponse,
     StatusResponse,
     SubmissionResponse,
     TransactionStatus,
@@ -65,9 +67,11 @@ from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
 from sequencer.sdk.errors import DEADLINE, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
+from sequencer.types.accusation import Offence, make_consensus_offence
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.claims import ClaimProof
+from sequencer.types.evidence import Equivocation, decode_evidence
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.types.item import SignedBundle
@@ -312,6 +316,42 @@ class Client(RpcCaller):
         if page.next is not None:
             raise LocalError(f"the node lists over {len(found)} claims; read them from its data directory instead")
         return [each.to_proof() for each in found]
+
+    async def accuse(self, account: Account, evidence: bytes | Offence, *, channel: int = 0) -> VerifiedReceipt:
+        """Slash an equivocator, given an evidence file or an offence, and earn 5% of its stake (K3).
+
+        The transaction aborts with SLASHED if another accusation came first, and then costs only its fee.
+        """
+        offence = await self.read_offence(evidence) if isinstance(evidence, bytes) else evidence
+        builder = BundleBuilder(self.genesis).add_accusation(account, offence)
+        return await self.transact(builder, account, channel=channel)
+
+    async def read_offence(self, data: bytes) -> Offence:
+        """Convert an evidence file, which names the offender by its index in a committee.
+
+        Raises:
+            DecodeError: The file is malformed.
+            LocalError: The evidence is of an invalid object (X7), which is not slashable.
+            VerificationError: The signatures are not those of the validator that the node reports for that index.
+        """
+        evidence = decode_evidence(data)
+        if not isinstance(evidence, Equivocation):
+            raise LocalError("evidence: only equivocations (X1-X6) are slashable, and this is an invalid object (X7)")
+        committee = await self.request(methods.VALIDATORS, methods.EpochParams(evidence.epoch))
+        for validator in committee.validators[evidence.signer : evidence.signer + 1]:
+            offence = make_consensus_offence(evidence, validator.public_key)
+            if offence.check("evidence", self.genesis.item_rules, verify_ed25519) is None:
+                return offence
+        problem = f"validator {evidence.signer} of epoch {evidence.epoch} did not make these signatures"
+        raise VerificationError(f"invalid evidence: {problem}", check="evidence.signatures")
+
+    async def get_stakes(self, account: Address | None = None) -> StakesResponse:
+        """Return one account's stake, or those of all validators and candidates, unverified."""
+        return await self.request(methods.GET_STAKES, methods.StakesParams(account))
+
+    async def get_slashings(self, start: int = 0) -> list[SlashingInfo]:
+        """Return up to 100 slashings from index `start`, unverified."""
+        return await self.request(methods.GET_SLASHINGS, methods.SlashingsParams(start))
 
     async def transact(
         self,

@@ -27,6 +27,7 @@ from sequencer.rpc.backend import (
     TransactionRecord,
 )
 from sequencer.rpc.bundle_trace import BundleTrace
+from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, Condition, Leg, Operation
 from sequencer.types.claims import EpochClaims
@@ -324,6 +325,9 @@ class InMemoryBackend:
     async def list_state(self, rollup: int, height: int | None, prefix: str) -> StateListing:
         with _reading_history():
             return self.engine.list_entries(self.engine.height if height is None else height, rollup, prefix)
+
+    async def get_system_state(self) -> tuple[int, StateTree]:
+        return self.engine.height, self.engine.get_state(0)
 
     async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))

@@ -7,7 +7,7 @@ from typing import Any
 
 from sequencer.api import methods
 from sequencer.rpc.dispatch import Handler
-from sequencer.rpc.methods import blocks, bridge, bundles, claims, network, proofs, state, transactions
+from sequencer.rpc.methods import blocks, bridge, bundles, claims, network, proofs, staking, state, transactions
 
 _BINDINGS = (
     Handler(methods.SEND_TRANSACTION, transactions.send_transaction),
@@ -27,6 +27,8 @@ _BINDINGS = (
     Handler(methods.BRIDGE_STATUS, bridge.get_bridge_status),
     Handler(methods.VALIDATORS, network.get_validators),
     Handler(methods.GET_EPOCH_CHANGES, network.get_epoch_changes),
+    Handler(methods.GET_STAKES, staking.get_stakes),
+    Handler(methods.GET_SLASHINGS, staking.get_slashings),
     Handler(methods.VOTES, network.get_votes),
     Handler(methods.ROLLUPS, network.get_rollups),
     Handler(methods.GENESIS, network.get_genesis),

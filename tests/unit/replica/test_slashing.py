@@ -42,7 +42,7 @@ def test_K3_validators_slash_and_remove_an_equivocator_even_if_one_of_them_is_do
     cluster.run(300)
     witness = cluster.replicas[(stopped + 1) % 4]
     message = EvidenceMessage(equivocate(GENESIS, 0, 500))
-    cluster.deliver((stopped + 1) % 4, events.MessageReceived(OFFENDER, message))
+    cluster.handle((stopped + 1) % 4, events.MessageReceived(OFFENDER, message))
     cluster.run(60_000, lambda: witness.engine.get_system_value("slashings") is not None)
     (slashing,) = read_slashings(witness.engine.get_system_value, 0, 10)
     accounts = [each.account for each in GENESIS.committee.validators]
@@ -61,7 +61,7 @@ class RecentCommittees:
 
     def get_committee(self, epoch: int) -> Committee:
         if epoch not in self._epochs:
-            raise UnknownEpochError("epoch: forgotten", check="epoch")
+            raise UnknownEpochError("epoch: forgotten", epoch)
         return make_committee(GENESIS.chain_id, epoch, GENESIS.committee.validators)
 
 

@@ -6,8 +6,10 @@ import { searchUrl } from "./dom.js";
 import { renderOverview } from "./overview.js";
 import { repeat } from "./rpc.js";
 import { showSearchResult } from "./search.js";
+import { refreshStaking } from "./staking.js";
 
 const BLOCKS_POLL_MS = 500;
+const STAKING_POLL_MS = 2000;
 const METRICS_POLL_MS = 2000;
 
 const chain = new Chain();
@@ -31,5 +33,6 @@ if (!document.getElementById("controls").hidden) startControls();
 await refresh();
 showSearchResult(chain);
 repeat(refresh, BLOCKS_POLL_MS);
+repeat(() => refreshStaking().catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
 repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);
