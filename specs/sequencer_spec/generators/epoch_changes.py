@@ -56,7 +56,8 @@ class _Network:
         """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
         committee, following, chain_id = self.committees[epoch], self.committees[epoch + 1], self.genesis.chain_id
         fields = (chain_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
-        commitment = replace(Commitment(*fields, *map(fill, range(3, 7)), following.digest, fill(7)), **changes)
+        roots = (fill(3), fill(4), fill(5), fill(6))
+        commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
         message = compute_signing_bytes(chain_id, epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
         signatures = tuple(sign(get_seed((keys or committee).validators[each].name), message) for each in signers)
         subject = (epoch, commitment.height, commitment.digest)

@@ -68,7 +68,7 @@ def compute_l1_checkpoint_digest(
 def sign_l1_digest(private_key: bytes, digest: Digest) -> L1Signature:
     """Return r ‖ s ‖ v, where v is 27 or 28."""
     signature = PrivateKey(private_key).sign_msg_hash(digest)
-    return signature.r.to_bytes(32) + signature.s.to_bytes(32) + (signature.v + 27).to_bytes(1)
+    return bytes(signature.r.to_bytes(32) + signature.s.to_bytes(32) + (signature.v + 27).to_bytes(1))
 
 
 def recover_l1_signer(digest: Digest, signature: L1Signature) -> L1Address:
