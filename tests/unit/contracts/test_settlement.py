@@ -24,7 +24,7 @@ def test_B1_B2_B6_B9_B10_every_forge_test_passes(tmp_path: Path) -> None:
     environment["FOUNDRY_FUZZ_FAILURE_PERSIST_DIR"] = environment["FOUNDRY_TEST_FAILURES_FILE"] = str(
         tmp_path / "failed"
     )
-    command = ["forge", "test", "--offline", "--json", "--out", tmp_path / "out", "--cache-path", tmp_path / "cache"]
+    command = ["forge", "test", "--offline", "--json", f"--out={tmp_path}/out", f"--cache-path={tmp_path}/cache"]
     result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=100)
     assert result.stdout.startswith("{"), result.stdout + result.stderr
     (suite,) = json.loads(result.stdout).values()

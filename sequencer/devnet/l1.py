@@ -1,0 +1,151 @@
+"""Give a new network a settlement contract, and run a devnet's share of the bridge: anvil, deposits and the relayer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import trio
+from msgspec import structs
+
+from sequencer.api import methods
+from sequencer.api.encoding import to_hex
+from sequencer.devnet.accounts import USER_ACCOUNTS
+from sequencer.devnet.anvil import run_l1_anvil
+from sequencer.devnet.errors import DevnetError
+from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE, ACCOUNT_COUNT, derive_key
+from sequencer.devnet.network import NetworkSpec
+from sequencer.errors import SequencerError
+from sequencer.ethereum.transaction import get_address
+from sequencer.execution.vm.builtin.assets import verify_genesis_assets
+from sequencer.execution.vm.registry import has_balances
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
+from sequencer.sdk.bridge.l1 import L1Client, L1Error
+from sequencer.sdk.bridge.relayer import Relayer, describe_report
+from sequencer.sdk.client import Client
+from sequencer.types.genesis import EVM_VM, Genesis, RollupKind
+from sequencer.types.inbox import ETHER_DEPOSITED_KEY, WEI_PER_GWEI
+from sequencer.types.l1 import L1Config
+from sequencer.types.primitives import SYSTEM_NAME, RollupId
+
+ANVIL = "anvil"
+"""The value of `--l1` that starts a local chain."""
+STATE_FILE = "anvil.json"
+EPOCH_MS = 10_000
+"""The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
+EXTERNAL_DEPOSIT_GWEI = 10**6
+"""The default deposit per account and rollup on a chain whose ether may be scarce."""
+MIN_FREEZE_EPOCHS = 3
+POLL_SECONDS = 0.3
+FUNDING_TIMEOUT_SECONDS = 60
+
+
+@dataclass(frozen=True, slots=True)
+class L1Access:
+    """A running chain and an account on it."""
+
+    url: str
+    key: bytes
+    """The account that deploys, deposits and relays."""
+    pid: int | None = None
+    """The process group of anvil, if the devnet has started it."""
+
+
+@contextmanager
+def open_l1(choice: str, key: bytes | None, state: Path | None, port: int | None) -> Iterator[L1Access]:
+    """Interpret the `--l1` option. The arguments `state` and `port` are those of `run_l1_anvil`."""
+    if choice != ANVIL:
+        if not choice.startswith(("http://", "https://")):
+            raise DevnetError(f"--l1 {choice}: expected `{ANVIL}` or an http(s) URL", "usage")
+        if key is None:
+            raise DevnetError("--l1 URL needs --l1-key, the private key of an account with ether there", "usage")
+        yield L1Access(choice, key)
+        return
+    with run_l1_anvil(state, port) as anvil:
+        # The account is none of anvil's ten, so the relayer never replaces a user's transaction.
+        access = L1Access(anvil.url, key or derive_key(ACCOUNT_COUNT), anvil.pid)
+        trio.run(_make_rich, access)
+        yield access
+
+
+async def _make_rich(access: L1Access) -> None:
+    async with L1Client(access.url) as l1:
+        await l1.call("anvil_setBalance", [get_address(access.key), hex(2**64 * WEI_PER_GWEI)])
+
+
+async def deploy_contract(
+    network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, recovery_address: bytes
+) -> NetworkSpec:
+    """Deploy the contract, and return the network with a genesis that names it.
+
+    Raises:
+        LocalError: The genesis cannot have an L1. Nothing has been sent then.
+    """
+    genesis, delay = network.genesis, freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
+    if 1000 * delay < (minimum := MIN_FREEZE_EPOCHS * genesis.parameters.epoch_ms):
+        problem = f"a working network could be frozen after {delay} s"
+        raise DevnetError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs", "usage")
+    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
+    genesis = structs.replace(genesis, rollups=rollups, l1=L1Config(1, bytes(20)))
+    genesis.verify()
+    verify_genesis_assets(genesis)
+    async with L1Client(access.url) as l1:
+        contract = await SettlementContract.deploy(l1, access.key, genesis.get_committee(0).validators, delay)
+    return replace(network, genesis=structs.replace(genesis, l1=contract.config))
+
+
+async def fund_accounts(network: NetworkSpec, access: L1Access, gwei: int | None) -> None:
+    """Deposit `gwei` for each of the devnet's users on every embedded rollup that can hold ether."""
+    if gwei is None:
+        gwei = EXTERNAL_DEPOSIT_GWEI if access.pid is None else ACCOUNT_BALANCE // WEI_PER_GWEI
+    async with L1Client(access.url) as l1:
+        contract = await SettlementContract.connect(l1, network.genesis.l1)
+        # Deposits of one L1 block share a segment, so they are all sent before the first is awaited.
+        sent = [await contract.send_deposit(access.key, *each, gwei) for each in _list_recipients(network) if gwei]
+        for transaction_hash in sent:
+            await l1.wait(transaction_hash)
+
+
+def _list_recipients(network: NetworkSpec) -> Iterator[tuple[RollupId, bytes]]:
+    for rollup in network.genesis.rollups:
+        if rollup.vm == EVM_VM:
+            yield from ((rollup.id, get_address(derive_key(index))) for index in range(ACCOUNT_COUNT))
+        elif rollup.kind is RollupKind.EMBEDDED and has_balances(rollup):
+            yield from ((rollup.id, account.address) for account in network.accounts if account.name in USER_ACCOUNTS)
+
+
+async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]) -> None:
+    """Wait until a node has credited the deposits on the devnet's own anvil. Another chain may take many minutes."""
+    if access.pid is None:
+        return
+    async with L1Client(access.url) as l1, Client(urls, genesis) as client:
+        status = await (await SettlementContract.connect(l1, genesis.l1)).get_status()
+        with trio.move_on_after(FUNDING_TIMEOUT_SECONDS):
+            while True:
+                with suppress(SequencerError):
+                    state = await client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, ETHER_DEPOSITED_KEY))
+                    if int(state.value or 0) >= status.deposited:
+                        return
+                client.switch_endpoint()
+                await trio.sleep(POLL_SECONDS)
+    raise DevnetError(f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see the nodes' logs", "timeout")
+
+
+async def relay(
+    access: L1Access, genesis: Genesis, urls: Sequence[str], report: Callable[[Mapping[str, object]], object]
+) -> None:
+    """Post checkpoints until the contract is frozen."""
+    assert genesis.l1 is not None
+    async with L1Client(access.url) as l1, Client(urls, genesis) as client:
+        relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client)
+        try:
+            await relayer.run(lambda event: report(describe_report(event)), POLL_SECONDS)
+        except L1Error as error:
+            report(describe_report(error))
+
+
+def describe_l1(access: L1Access, config: L1Config) -> dict[str, object]:
+    """Return the `l1` entry of the ready file."""
+    return {"rpc": access.url, "chain_id": config.chain_id, "contract": to_hex(config.contract), "pid": access.pid}
