@@ -184,22 +184,25 @@ class SettlementContract:
         """Post the end of the next epoch (B2). `validators` is the committee of that epoch, which signed it."""
         return await self.l1.wait(await self.send_checkpoint(key, change, validators))
 
-    async def withdraw(self, key: bytes, proof: ClaimProof) -> L1Receipt:
-        """Pay a withdrawal of the latest checkpoint to its payee, who need not be the sender (B6)."""
-        return await self._transact(key, _encode_claim("withdraw", proof))
+    async def withdraw(self, key: bytes, proof: ClaimProof) -> int:
+        """Pay a withdrawal of the latest checkpoint to its payee, who need not be the sender (B6). Return the gwei."""
+        return await self._pay(key, _encode_claim("withdraw", proof))
 
     async def freeze(self, key: bytes) -> L1Receipt:
         """Freeze the contract for good (B9)."""
         return await self._transact(key, encode_call("freeze()"))
 
-    async def exit(self, key: bytes, proof: ClaimProof) -> L1Receipt:
-        """Pay any claim of the last checkpoint of a frozen contract to its payee (B10)."""
-        return await self._transact(key, _encode_claim("exit", proof))
+    async def exit(self, key: bytes, proof: ClaimProof) -> int:
+        """Pay any claim of the last checkpoint of a frozen contract to its payee (B10). Return the gwei."""
+        return await self._pay(key, _encode_claim("exit", proof))
 
-    async def refund(self, key: bytes, deposit: InboxRecord) -> L1Receipt:
-        """Return a deposit from `list_refundable` to its sender (B10)."""
-        data = encode_call("refund(uint64,bytes)", deposit.position, deposit.entry.to_bytes())
-        return await self._transact(key, data)
+    async def refund(self, key: bytes, deposit: InboxRecord) -> int:
+        """Pay a deposit from `list_refundable` back to its sender (B10). Return the gwei."""
+        return await self._pay(key, encode_call("refund(uint64,bytes)", deposit.position, deposit.entry.to_bytes()))
+
+    async def _pay(self, key: bytes, data: bytes) -> int:
+        """The amount is the only unindexed field of the first event."""
+        return int.from_bytes((await self._transact(key, data)).logs[0].data)
 
     async def _transact(self, key: bytes, data: bytes, value: int = 0) -> L1Receipt:
         return await self.l1.wait(await self._send(key, data, value))

@@ -8,13 +8,16 @@ competing relayers in the same way.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import NamedTuple, NoReturn, TypeAlias
+from typing import NamedTuple, NoReturn, Self, TypeAlias
 
 import anyio
 
+from sequencer.api import methods
+from sequencer.codec import decode
 from sequencer.errors import SequencerError
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.l1 import L1Error, L1Receipt
+from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.types.committee import Validator
 from sequencer.types.epoch_change import EpochChange
@@ -54,6 +57,19 @@ class Relayer:
         self._source = source
         self._replace_seconds = replace_seconds
         self._attempt = 0
+
+    @classmethod
+    def for_client(cls, contract: SettlementContract, key: bytes, client: Client) -> Self:
+        """Return a relayer that takes the epoch changes from a client's nodes."""
+
+        async def fetch(epoch: Epoch) -> EpochChange | None:
+            try:
+                found = await client.request(methods.GET_EPOCH_CHANGES, methods.EpochChangesParams(epoch, 1))
+            finally:
+                client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
+            return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
+
+        return cls(contract, key, client.genesis.get_committee(0).validators, fetch)
 
     async def step(self) -> PostedCheckpoint | None:
         """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post.
@@ -102,6 +118,15 @@ class Relayer:
                 report(posted)
             else:
                 await anyio.sleep(poll_seconds)
+
+
+def describe_report(report: PostedCheckpoint | SequencerError) -> dict[str, object]:
+    """Return what `Relayer.run` reported as a JSON object with an `event` and a `message`."""
+    if isinstance(report, SequencerError):
+        return {"event": "relay_failed", "message": f"cannot post a checkpoint: {report}"}
+    epoch, height, receipt = report
+    message = f"anchored epoch {epoch} at height {height} in L1 block {receipt.block_number}, {receipt.gas_used:,} gas"
+    return {"event": "checkpoint", "epoch": epoch, "height": height, "gas": receipt.gas_used, "message": message}
 
 
 def _is_pending(error: L1Error | ResponseError) -> bool:

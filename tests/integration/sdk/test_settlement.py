@@ -128,7 +128,7 @@ async def test_B3_B6_B10_contract_agrees_with_the_node_on_every_format(network: 
     assert [await contract.get_unpaid(claim) for claim in (a, b, c)] == [0, 0, 300]
     assert [await contract.l1.get_balance(claim.payee) // WEI_PER_GWEI for claim in (a, b, c)] == [100, 200, 0]
     assert await contract.list_refundable(SENDER) == [late]
-    await contract.refund(RIVAL_KEY, late)
+    assert await contract.refund(RIVAL_KEY, late) == 50
     assert await contract.list_refundable(SENDER) == []
 
     entries += [each.to_bytes() for each in (AcceptedCheckpoint(0, 10), late.entry, Freeze())]
@@ -170,8 +170,8 @@ async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(step, KEY)
         nursery.start_soon(step, RIVAL_KEY)
-        while (await network.contract.l1.call("txpool_status", []))["pending"] != "0x2":  # noqa: ASYNC110
-            await trio.sleep(0.02)
+        while (await network.contract.l1.call("txpool_status", []))["pending"] != "0x2":
+            pass
         await network.call("evm_mine")
     assert (results.count(None), await network.count_anchored()) == (1, 1)
 

@@ -1,0 +1,387 @@
+"""The `bridge` commands, which use a network's settlement contract on the L1."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from decimal import Decimal
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from typer import Argument, Option
+
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
+from sequencer.cli.evm import parse_key
+from sequencer.cli.keyring import is_ethereum_address
+from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+from sequencer.devnet.ready import read_published
+from sequencer.errors import LocalError
+from sequencer.keys import read_passphrase
+
+if TYPE_CHECKING:
+    from sequencer.sdk.bridge import Bridge
+    from sequencer.sdk.bridge.contract import InboxRecord
+    from sequencer.types.claims import ClaimProof
+
+DEVELOPMENT_CHAIN_ID = 31_337
+"""The chain id of anvil and Hardhat, on which their first account has ether."""
+MAX_FILE_BYTES = 1 << 20
+
+L1Url = Annotated[str | None, Option("--l1", metavar="URL", help="Node of the L1. Defaults to the latest devnet's.")]
+PrivateKey = Annotated[
+    str | None,
+    Option(
+        metavar="KEY",
+        envvar="ETH_PRIVATE_KEY",
+        show_envvar=True,
+        help="Hex key of the L1 account that pays. On anvil it defaults to the first account.",
+    ),
+]
+GenesisFile = Annotated[Path | None, Option("--genesis", metavar="FILE", help="Use this genesis, not a node's.")]
+Payee = Annotated[str | None, Option("--to", metavar="ADDRESS", help="L1 address to pay. Defaults to the key's.")]
+Wait = Annotated[float, Option(metavar="SECONDS", min=0, help="How long to wait before reporting `pending`.")]
+_AMOUNT_HELP = "As for cast, such as 1.5ether or 20gwei."
+
+app = typer.Typer(help="Move ether to and from the L1, force transactions, and exit.", rich_markup_mode=None)
+
+
+@app.command()
+def deposit(
+    rollup: Annotated[str, Argument(metavar="ROLLUP", help="An embedded rollup that has balances or an EVM.")],
+    amount: Annotated[str, Argument(metavar="AMOUNT", help=_AMOUNT_HELP)],
+    to: Annotated[
+        str | None,
+        Option(metavar="ACCOUNT", help="Address, key or devnet account. On an EVM rollup it defaults to the sender."),
+    ] = None,
+    wait: Wait = 60,
+    private_key: PrivateKey = None,
+    passphrase_file: PassphraseFile = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Send ether from the L1 to a rollup.
+
+    If --to names a key that has no exit address yet, the sender's address is registered as that first.
+    """
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.ethereum.transaction import get_address
+
+    gwei = parse_gwei("AMOUNT", amount)
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        key = _choose_key(bridge, private_key)
+        if to is None or is_ethereum_address(to):
+            if not bridge.client.genesis.get_rollup_by_name(rollup).chain_id:
+                raise CommandError(f"--to: {rollup} needs an account such as alice, or an address of 64 hex digits")
+            record = await bridge.deposit(key, rollup, get_address(key) if to is None else bytes.fromhex(to[2:]), gwei)
+        else:
+            wallet = await open_wallet(bridge.client, [to], read_passphrase(passphrase_file))
+            if to not in wallet.accounts and await bridge.get_exit(wallet.get_address(to)) is None:
+                print_diagnostic("warning: the recipient cannot exit until it registers an exit address", "yellow")
+            record = await bridge.deposit(key, rollup, wallet.accounts.get(to) or wallet.get_address(to), gwei)
+        return await _follow_entry(bridge, record, wait)
+
+    _run(run, url, l1, genesis, as_json)
+
+
+@app.command()
+def withdraw(
+    rollup: Annotated[str | None, Argument(metavar="[ROLLUP]", help="The rollup that holds the ether.")] = None,
+    amount: Annotated[str | None, Argument(metavar="[AMOUNT]", help=_AMOUNT_HELP)] = None,
+    owner: Annotated[
+        str | None, Option("--from", metavar="ACCOUNT", help="Key or devnet account. An EVM rollup uses --private-key.")
+    ] = None,
+    to: Payee = None,
+    wait: Wait = 60,
+    private_key: PrivateKey = None,
+    passphrase_file: PassphraseFile = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Withdraw ether from a rollup, wait for the epoch's checkpoint, and collect it on the L1.
+
+    Without ROLLUP and AMOUNT, this only collects earlier withdrawals.
+    """
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.sdk.bridge import L1Error
+
+    if (rollup is None) != (amount is None):
+        raise CommandError("pass both ROLLUP and AMOUNT, or neither")
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        key = _choose_key(bridge, private_key)
+        payee = _choose_payee(to, key)
+        if rollup is not None and amount is not None:
+            if (owner is None) != bool(bridge.client.genesis.get_rollup_by_name(rollup).chain_id):
+                raise CommandError("--from: a built-in rollup needs it, and an EVM rollup uses --private-key instead")
+            wallet = await open_wallet(bridge.client, [owner] if owner else [], read_passphrase(passphrase_file))
+            if owner is not None and owner not in wallet.accounts:
+                raise CommandError("--from: expected a key or a devnet account, not an address")
+            signer = key if owner is None else wallet.accounts[owner]
+            height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount))
+            print_diagnostic(f"withdrawn at height {height}; `bridge withdraw` without arguments resumes from here")
+            try:
+                await bridge.wait_until_anchored(height, wait)
+            except L1Error as error:
+                if error.reason != "not_anchored":
+                    raise
+                return {"status": "pending", "height": height}
+        return _describe_payment(payee, await bridge.collect(key, payee))
+
+    _run(run, url, l1, genesis, as_json)
+
+
+@app.command()
+def force(
+    source: Annotated[
+        str, Argument(metavar="FILE|0xTX", help="A file as for `bundle send`, or the output of `cast mktx`.")
+    ],
+    keys: Annotated[list[str] | None, Option("--key", metavar="KEY", help="Key that signs. Repeatable.")] = None,
+    wait: Wait = 60,
+    private_key: PrivateKey = None,
+    passphrase_file: PassphraseFile = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Submit a bundle or an Ethereum transaction through the L1, where validators cannot censor it.
+
+    The exit code is 1 after an abort.
+    """
+    from sequencer.api.encoding import from_json, parse_json
+    from sequencer.api.transactions import read_item
+    from sequencer.cli.wallet import is_signed, open_wallet
+    from sequencer.sdk.abi import parse_argument
+    from sequencer.types.evm_bundle import encode_evm_item
+    from sequencer.types.inbox import FORCED_ONLY_HEIGHT
+
+    async def read(bridge: Bridge) -> bytes:
+        if source.startswith("0x"):
+            return encode_evm_item([parse_argument("bytes", source)])
+        draft = from_json(parse_json(read_file(Path(source), MAX_FILE_BYTES), source), dict[str, Any])
+        if is_signed(draft):
+            return read_item(draft, bridge.client.genesis)
+        wallet = await open_wallet(bridge.client, keys or (), read_passphrase(passphrase_file))
+        window = dict.fromkeys(("valid_from", "valid_until"), FORCED_ONLY_HEIGHT)
+        return wallet.sign(await wallet.complete(window | draft)).item_bytes
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        return await _follow_entry(bridge, await bridge.force(_choose_key(bridge, private_key), await read(bridge)), wait)
+
+    _run(run, url, l1, genesis, as_json)
+
+
+@app.command()
+def freeze(
+    private_key: PrivateKey = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Freeze the contract for good, which is possible once the network has ignored its inbox for too long."""
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        receipt = await bridge.contract.freeze(_choose_key(bridge, private_key))
+        return {"status": "frozen", "transaction": "0x" + receipt.transaction_hash.hex()}
+
+    _run(run, url, l1, genesis, as_json)
+
+
+@app.command("exit")
+def exit_(
+    to: Payee = None,
+    home: Annotated[Path | None, Option(metavar="DIR", help="Read the claims from a node's home directory.")] = None,
+    proof: Annotated[Path | None, Option(metavar="FILE", help="Read them from a solvency proof of `eth`.")] = None,
+    private_key: PrivateKey = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Collect all ether of an L1 address from the frozen contract, including deposits that never arrived.
+
+    No validator has to be alive. The claims come from any node that still runs, from --home or from --proof.
+    """
+    from sequencer.sdk.bridge import collect_claims
+
+    if home and proof:
+        raise CommandError("pass --home or --proof, not both")
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        key = _choose_key(bridge, private_key)
+        payee = _choose_payee(to, key)
+        if not await bridge.contract.read("isFrozen()(bool)"):
+            raise CommandError("the contract is not frozen; see `sequencer bridge status` and `freeze`", "NotFrozen")
+        if source := partial(_read_home_claims, home) if home else partial(_read_file_claims, proof) if proof else None:
+            return _describe_payment(payee, await collect_claims(bridge.contract, key, payee, source))
+        return _describe_payment(payee, await bridge.collect(key, payee))
+
+    _run(run, url, l1, genesis or (home and home / "genesis.bin"), as_json)
+
+
+async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
+    from sequencer.state.solvency_proof import iterate_payable
+    from sequencer.store.claims import ClaimReader
+
+    if (claims := ClaimReader(home).get(epoch)) is None:
+        raise CommandError(f"--home: {home} lacks the claims of epoch {epoch}; use another node's", "pruned")
+    return [proof for _, proof in iterate_payable(claims, payee)]
+
+
+async def _read_file_claims(path: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
+    from sequencer.state.solvency_proof import SolvencyProof
+    from sequencer.types.inbox import ETHER
+
+    file = SolvencyProof.from_bytes(read_file(path, MAX_FILE_BYTES))
+    if (file.asset, file.chain.commitments[0].epoch) != (ETHER, epoch):
+        raise CommandError(f"--proof: {path} must prove {ETHER} in epoch {epoch}, the last anchored one", "invalid_file")
+    if all(proof.claim.payee != payee for _, proof in file.balances):
+        raise CommandError(f"--proof: {path} pays 0x{file.balances[0].proof.claim.payee.hex()}; pass that as --to")
+    return [proof for _, proof in file.balances]
+
+
+@app.command()
+def status(l1: L1Url = None, genesis: GenesisFile = None, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+    """Show the contract's checkpoints, inbox and freeze deadline."""
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        state, config = await bridge.contract.get_status(), bridge.contract.config
+        return {
+            "l1_chain_id": config.chain_id,
+            "contract": "0x" + config.contract.hex(),
+            "anchored_epochs": state.anchored_epochs,
+            "anchored_height": state.anchored_height,
+            "inbox_entries": state.inbox_count,
+            "waiting_entries": state.inbox_count - state.consumed_count,
+            "deposited_ether": format_ether(state.deposited),
+            "claimed_ether": format_ether(state.paid),
+            "frozen": state.is_frozen,
+            "freezable_in_seconds": None if state.freezable_at is None else max(0, state.freezable_at - state.block_time),
+        }
+
+    _run(run, url, l1, genesis, as_json)
+
+
+@app.command()
+def relay(
+    interval: Annotated[float, Option(metavar="SECONDS", min=0.05, help="Time between polls.")] = 2.0,
+    private_key: PrivateKey = None,
+    l1: L1Url = None,
+    genesis: GenesisFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Post each epoch's checkpoint to the contract until Ctrl-C.
+
+    Anyone can relay, and several relayers can run at once. Use a key that sends no other transactions.
+    """
+    from sequencer.sdk.bridge import Relayer
+    from sequencer.sdk.bridge.relayer import describe_report
+
+    def show(event: Mapping[str, object]) -> None:
+        print_json(event) if as_json else print_line(str(event["message"]))
+
+    async def run(bridge: Bridge) -> dict[str, object]:
+        relayer = Relayer.for_client(bridge.contract, _choose_key(bridge, private_key), bridge.client)
+        await relayer.run(lambda report: show(describe_report(report)), interval)
+
+    _run(run, url, l1, genesis, as_json)
+
+
+def parse_gwei(name: str, text: str) -> int:
+    """Convert an amount such as `1.5ether` to gwei, or raise `CommandError`."""
+    from sequencer.sdk.abi import parse_argument
+
+    try:
+        gwei, rest = divmod(parse_argument("uint256", text), 10**9)
+        if not rest and gwei < 2**64:
+            return int(gwei)
+    except LocalError:
+        pass
+    raise CommandError(f"{name}: expected a whole number of gwei below 2^64, written like 1.5ether or 20gwei")
+
+
+def format_ether(gwei: int) -> str:
+    """Return an exact amount of ether without trailing zeros."""
+    return f"{Decimal(gwei).scaleb(-9).normalize():f}"
+
+
+def _describe_payment(payee: bytes, gwei: int) -> dict[str, object]:
+    return {"status": "paid" if gwei else "nothing_due", "payee": "0x" + payee.hex(), "ether": format_ether(gwei)}
+
+
+async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> dict[str, object]:
+    from sequencer.sdk.errors import DroppedError, NotFinalError
+    from sequencer.types.outcome import Status
+
+    result: dict[str, object] = {"id": "0x" + bridge.get_entry_id(record).hex(), "inbox_index": record.position}
+    print_diagnostic(f"queued as inbox entry {record.position}; it runs once its L1 block is finalized")
+    try:
+        receipt = await bridge.wait_for_entry(record, seconds)
+    except DroppedError:
+        raise
+    except NotFinalError:
+        return {"status": "pending", **result}
+    status = "committed" if receipt.status is Status.COMMIT else "aborted"
+    return {"status": status, **result, "height": receipt.height, "reason": receipt.reason}
+
+
+def _choose_key(bridge: Bridge, text: str | None) -> bytes:
+    from sequencer.devnet.evm_genesis import derive_key
+
+    if text is None and bridge.contract.config.chain_id != DEVELOPMENT_CHAIN_ID:
+        raise CommandError("pass --private-key, or set ETH_PRIVATE_KEY, for an account with ether on the L1")
+    return derive_key(0) if text is None else parse_key(text)
+
+
+def _choose_payee(text: str | None, key: bytes) -> bytes:
+    from sequencer.ethereum.transaction import get_address
+
+    return get_address(key) if text is None else parse_l1_address("--to", text)
+
+
+def parse_l1_address(name: str, text: str) -> bytes:
+    """Return the 20 bytes of an address, or raise `CommandError`."""
+    if not is_ethereum_address(text):
+        raise CommandError(f"{name}: expected an L1 address, 0x and 40 hex digits")
+    return bytes.fromhex(text[2:])
+
+
+def _run(
+    action: Callable[[Bridge], Awaitable[Mapping[str, object]]],
+    url: str | None,
+    l1_url: str | None,
+    genesis_file: Path | None,
+    as_json: bool,
+) -> None:
+    """Run `action` and print its result. With a genesis file or a devnet, no node has to answer."""
+    import trio
+
+    from sequencer.node.home import read_genesis
+    from sequencer.sdk.bridge import Bridge, L1Client
+    from sequencer.sdk.client import Client
+
+    ready: dict[str, Any] = read_published() or {}
+    nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
+    is_devnet = bool(nodes) and url is None
+    genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)
+    l1_url = l1_url or (ready.get("l1") or {}).get("rpc")
+    if l1_url is None:
+        raise CommandError("pass --l1 URL, or start a network with `sequencer devnet --l1 anvil`")
+
+    async def run() -> Mapping[str, object]:
+        async with Client(nodes if is_devnet else resolve_url(url)) as client, L1Client(l1_url) as l1:
+            client.set_genesis(read_genesis(genesis_file)) if genesis_file else await client.fetch_genesis()
+            return await action(await Bridge.connect(client, l1))
+
+    result = trio.run(run)
+    print_result(result, as_json)
+    if result.get("status") == "aborted":
+        raise typer.Exit(ExitCode.CHECK_FAILED)
