@@ -172,7 +172,9 @@ def force(
         return wallet.sign(await wallet.complete(window | draft)).item_bytes
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        return await _follow_entry(bridge, await bridge.force(_choose_key(bridge, private_key), await read(bridge)), wait)
+        return await _follow_entry(
+            bridge, await bridge.force(_choose_key(bridge, private_key), await read(bridge)), wait
+        )
 
     _run(run, url, l1, genesis, as_json)
 
@@ -241,7 +243,9 @@ async def _read_file_claims(path: Path, epoch: int, payee: bytes) -> Sequence[Cl
 
     file = SolvencyProof.from_bytes(read_file(path, MAX_FILE_BYTES))
     if (file.asset, file.chain.commitments[0].epoch) != (ETHER, epoch):
-        raise CommandError(f"--proof: {path} must prove {ETHER} in epoch {epoch}, the last anchored one", "invalid_file")
+        raise CommandError(
+            f"--proof: {path} must prove {ETHER} in epoch {epoch}, the last anchored one", "invalid_file"
+        )
     if all(proof.claim.payee != payee for _, proof in file.balances):
         raise CommandError(f"--proof: {path} pays 0x{file.balances[0].proof.claim.payee.hex()}; pass that as --to")
     return [proof for _, proof in file.balances]
@@ -263,7 +267,9 @@ def status(l1: L1Url = None, genesis: GenesisFile = None, url: RpcUrl = None, as
             "deposited_ether": format_ether(state.deposited),
             "claimed_ether": format_ether(state.paid),
             "frozen": state.is_frozen,
-            "freezable_in_seconds": None if state.freezable_at is None else max(0, state.freezable_at - state.block_time),
+            "freezable_in_seconds": None
+            if state.freezable_at is None
+            else max(0, state.freezable_at - state.block_time),
         }
 
     _run(run, url, l1, genesis, as_json)
@@ -338,7 +344,7 @@ def _choose_key(bridge: Bridge, text: str | None) -> bytes:
 
     if text is None and bridge.contract.config.chain_id != DEVELOPMENT_CHAIN_ID:
         raise CommandError("pass --private-key, or set ETH_PRIVATE_KEY, for an account with ether on the L1")
-    return derive_key(0) if text is None else parse_key(text)
+    return derive_key(0) if text is None else parse_key("--private-key", text)
 
 
 def _choose_payee(text: str | None, key: bytes) -> bytes:
@@ -376,9 +382,12 @@ def _run(
     if l1_url is None:
         raise CommandError("pass --l1 URL, or start a network with `sequencer devnet --l1 anvil`")
 
+    genesis = read_genesis(genesis_file) if genesis_file else None
+
     async def run() -> Mapping[str, object]:
-        async with Client(nodes if is_devnet else resolve_url(url)) as client, L1Client(l1_url) as l1:
-            client.set_genesis(read_genesis(genesis_file)) if genesis_file else await client.fetch_genesis()
+        async with Client(nodes if is_devnet else resolve_url(url), genesis) as client, L1Client(l1_url) as l1:
+            if genesis is None:
+                await client.fetch_genesis()
             return await action(await Bridge.connect(client, l1))
 
     result = trio.run(run)

@@ -73,6 +73,14 @@ StateFiles = Annotated[
         help="Add the entries of a JSON object to a rollup's initial state. Repeatable.",
     ),
 ]
+L1Key = Annotated[
+    str | None,
+    Option(metavar="KEY", envvar="SEQUENCER_L1_KEY", show_envvar=True, help="Hex key of an L1 account that pays."),
+]
+FreezeDelay = Annotated[
+    int | None,
+    Option(metavar="SECONDS", min=1, max=2**63, help="How long the network may ignore its L1 inbox (default 7 days)."),
+]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
 
 

@@ -51,7 +51,7 @@ def bundle(
     """
     from sequencer.sdk.evm import RevertedError
 
-    calls = parse_legs(words, _parse_key(private_key), gas_limit)
+    calls = parse_legs(words, parse_key("--private-key", private_key), gas_limit)
 
     async def send(client: EvmClient) -> tuple[Outcome, list[str]]:
         names = [client.get_rollup(call.rollup).name for call in calls]
@@ -68,7 +68,8 @@ def bundle(
         raise typer.Exit(ExitCode.CHECK_FAILED)
 
 
-def _parse_key(text: str) -> bytes:
+def parse_key(option: str, text: str) -> bytes:
+    """Return the secp256k1 private key in an option's value, or raise `CommandError`."""
     from sequencer.ethereum.transaction import get_address
 
     try:
@@ -76,7 +77,7 @@ def _parse_key(text: str) -> bytes:
             return key
     except ValueError:
         pass
-    raise CommandError("--private-key: expected a secp256k1 key of 64 hex digits")
+    raise CommandError(f"{option}: expected a secp256k1 key of 64 hex digits")
 
 
 def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Call]:

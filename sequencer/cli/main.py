@@ -12,6 +12,7 @@ from sequencer import __version__
 from sequencer.cli import (
     account,
     adapter,
+    bridge,
     bundle,
     chaos,
     config,
@@ -62,6 +63,7 @@ app.add_typer(bundle.bundle_app, name="bundle")
 app.add_typer(data.app, name="data")
 app.add_typer(adapter.app, name="adapter")
 app.add_typer(evm.app, name="evm")
+app.add_typer(bridge.app, name="bridge")
 
 
 @app.callback(invoke_without_command=True)

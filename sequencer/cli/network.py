@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -17,8 +18,10 @@ from typer import Exit, Option
 from p2p.lazy_imports import defer_imports
 from sequencer.cli.common import (
     Allocations,
+    FreezeDelay,
     GenesisParameters,
     JsonFlag,
+    L1Key,
     NodeHome,
     PassphraseFile,
     Retain,
@@ -27,8 +30,10 @@ from sequencer.cli.common import (
     StateFiles,
     find_cause,
     get_reason,
+    reject_options,
     run_guarded,
 )
+from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic, print_json
 from sequencer.devnet.temporary import temporary_directory
@@ -52,6 +57,17 @@ def devnet(
     epoch_seconds: Annotated[
         float | None, Option(metavar="N", min=0.5, max=86_400, help="Length of an epoch (default 3600).")
     ] = None,
+    l1: Annotated[
+        str | None,
+        Option(
+            "--l1",
+            metavar="anvil|URL",
+            help="Settle on a new anvil, or on an existing chain with --l1-key. This deploys the contract, funds the "
+            "accounts by deposits, runs a relayer and shortens epochs to 10 s.",
+        ),
+    ] = None,
+    l1_key: L1Key = None,
+    freeze_delay: FreezeDelay = None,
     full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
@@ -78,18 +94,29 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds or --seed.
+    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1 or
+    --seed.
     """
     allocations = tuple(map(resolve_allocation, alloc or ()))
     if epoch_seconds is not None:
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
+    key = None if l1_key is None else parse_key("--l1-key", l1_key)
     started_at = time.monotonic()
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         import trio
 
         from sequencer.cli.reporters import JsonReporter, TextReporter
-        from sequencer.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
-        from sequencer.devnet.network import DevnetConfig
+        from sequencer.devnet.anvil import DEFAULT_PORT
+        from sequencer.devnet.directory import (
+            RunOptions,
+            check_genesis_options,
+            create,
+            is_devnet,
+            prepare_directory,
+            resume,
+        )
+        from sequencer.devnet.l1 import STATE_FILE, L1Access, open_l1, settle_devnet
+        from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
         from sequencer.devnet.process import fork_node
         from sequencer.devnet.rollups import DEFAULT_ROLLUPS
         from sequencer.devnet.supervisor import Supervisor
@@ -104,6 +131,8 @@ def devnet(
             allocations=allocations,
             state_files=tuple(genesis_state or ()),
             parameters=tuple(param or ()),
+            l1=l1,
+            freeze_delay=freeze_delay,
         )
         options = RunOptions(
             port=port,
@@ -120,14 +149,35 @@ def devnet(
         _load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
         is_resumed = is_devnet(directory)
         if is_resumed:
-            check_genesis_options(
-                directory, validators, rollups, seed, allocations, config.state_files, config.parameters
+            config = check_genesis_options(
+                directory,
+                validators,
+                rollups,
+                seed,
+                allocations,
+                config.state_files,
+                config.parameters,
+                l1,
+                freeze_delay,
             )
+        if config.l1 is None:
+            reject_options("requires --l1", freeze_delay=freeze_delay)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
         reporter = JsonReporter() if as_json else TextReporter(key_source)
 
         def start() -> None:
-            homes = resume(directory, options) if is_resumed else create(directory, config, options)
+            network = None if is_resumed else generate_network(config)
+            if config.l1 is None:
+                return run(network, options, None)
+            if network is not None:
+                prepare_directory(directory)  # This must fail before anything is deployed.
+            state = directory / STATE_FILE if home else None
+            with open_l1(config.l1, key, state, DEFAULT_PORT if port is None else None) as access:
+                network = network and trio.run(settle_devnet, network, access, freeze_delay)
+                return run(network, replace(options, l1_url=access.url), access)
+
+        def run(network: NetworkSpec | None, options: RunOptions, access: L1Access | None) -> None:
+            homes = resume(directory, options) if network is None else create(directory, config, options, network)
             genesis = homes[0].genesis
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             for entry in homes:
@@ -136,7 +186,7 @@ def devnet(
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(
-                    directory, homes, children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND
+                    directory, homes, children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND, access
                 )
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 

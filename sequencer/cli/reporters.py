@@ -28,7 +28,10 @@ VMS_WITH_BALANCES = ("transfer", "amm")
 
 
 class JsonReporter:
-    """Prints `ready`, `block`, `fault`, `node_exited` and `stopped` events as JSON lines. Empty blocks are omitted."""
+    """Prints events as JSON lines. Empty blocks are omitted.
+
+    The events are `ready`, `block`, `fault`, `node_exited`, `checkpoint`, `relay_failed` and `stopped`.
+    """
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
@@ -42,6 +45,9 @@ class JsonReporter:
 
     def on_fault(self, fault: Mapping[str, Any]) -> None:
         print_json({"event": "fault", **fault})
+
+    def on_relay(self, event: Mapping[str, Any]) -> None:
+        print_json(event)
 
     def on_stopped(self, totals: Totals) -> None:
         print_json({"event": "stopped", **asdict(totals)})
@@ -73,6 +79,10 @@ class TextReporter:
     def on_fault(self, fault: Mapping[str, Any]) -> None:
         print_line(f" {time.strftime('%H:%M:%S')}  fault: {describe_fault(fault)}", "magenta")
 
+    def on_relay(self, event: Mapping[str, Any]) -> None:
+        color = "cyan" if event["event"] == "checkpoint" else "yellow"
+        print_line(f" {time.strftime('%H:%M:%S')}  L1: {event['message']}", color)
+
     def on_stopped(self, totals: Totals) -> None:
         print_line(f"Stopped at height {totals.height}: {totals.committed} committed, {totals.aborted} aborted")
 
@@ -88,6 +98,9 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
         "Logs": f"{directory}/*/node.log",
     }
     yield "Network", network
+    if l1 := ready.get("l1"):
+        details = {"JSON-RPC": l1["rpc"], "Chain id": str(l1["chain_id"]), "Contract": l1["contract"]}
+        yield "L1" if l1["pid"] is None else f"L1 (anvil, pid {l1['pid']})", details
     yield "Rollups", {rollup["name"]: _describe_rollup(rollup) for rollup in ready["rollups"]}
     count = len(ready["validators"])
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
@@ -101,7 +114,8 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     if any("eth_rpc" in rollup for rollup in ready["rollups"]):
         key = derive_key(0)
         ethereum = {"Address": "0x" + get_address(key).hex(), "Private key": "0x" + key.hex(), "Mnemonic": MNEMONIC}
-        yield f"Ethereum account (the first of anvil's ten, each with {ACCOUNT_BALANCE // 10**18:,} ether)", ethereum
+        funds = "a small deposit" if l1 and l1["pid"] is None else f"{ACCOUNT_BALANCE // 10**18:,} ether"
+        yield f"Ethereum account (the first of anvil's ten, each with {funds})", ethereum
     yield "Try in another terminal", dict(suggest_commands(ready))
 
 
@@ -129,6 +143,8 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield f"{program} example external_swap", "Swap with a payout on an external rollup"
     if external_vms:
         yield f"{program} bundle trace ID", "Show how a bundle was decided"
+    if "l1" in ready:
+        yield f"{program} bridge status", "Show the settlement contract; `bridge --help` lists more"
     yield f"{program} status", "Show the height, peers and rollups"
     yield f"{program} load --rate 50", "Send traffic and check every outcome"
     yield f"kill -9 {ready['validators'][-1]['pid']}", "Crash a validator"

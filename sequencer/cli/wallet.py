@@ -78,7 +78,7 @@ class Wallet:
         async with _lock_payer(payer):
             if draft.get("sequence") is None:
                 bundle["sequence"] = (await self.client.get_account(payer)).pending_sequences[bundle["channel"]]
-            return await self._send(self._sign(bundle).item_bytes, preflight)
+            return await self._send(self.sign(bundle).item_bytes, preflight)
 
     async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:
         try:
@@ -140,7 +140,7 @@ class Wallet:
         completed = make_unique(declare_access(read_bundle(bundle, genesis), genesis))
         return dict(to_json(make_transaction_object(completed, genesis)))
 
-    def _sign(self, bundle: dict[str, Any]) -> SignedBundle:
+    def sign(self, bundle: dict[str, Any]) -> SignedBundle:
         """Sign a completed draft. Raise `DecodeError` for an invalid field or `LocalError` for a missing key."""
         return sign_bundle(read_bundle(bundle, self.client.genesis), tuple(self.accounts.values()))
 
@@ -265,13 +265,14 @@ def run_with_wallet(
 
     async def run() -> _T:
         async with Client(resolve_url(url)) as client:
-            return await action(await _open_wallet(client, keys or (), read_passphrase(passphrase_file)))
+            await client.fetch_genesis()
+            return await action(await open_wallet(client, keys or (), read_passphrase(passphrase_file)))
 
     return trio.run(run)
 
 
-async def _open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
-    await client.fetch_genesis()
+async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
+    """Return a wallet with `keys` and the node's devnet accounts. The client must have a genesis."""
     try:
         served = await client.get_dev_accounts()
     except ResponseError as error:

@@ -6,6 +6,7 @@ Each node has a home, the subdirectory that holds its keys, settings and data:
     genesis.bin         the genesis, for `sequencer verify --genesis`
     peers.txt           the validators' public addresses, for `sequencer init --full-node`
     accounts/NAME.pem   keys of the funded accounts, including val0-stake.pem, which owns the stake of val0
+    anvil.json          the state of the L1, with `--l1 anvil`
     val0/, val1/, ...   validator homes
     gamma-0/, ...       executor homes, here for an external rollup named gamma
     full0/, ...         full node homes
@@ -63,6 +64,7 @@ class RunOptions:
     retain_heights: int | None = None
     mutant: str = ""
     """The name of a deliberate bug that every node applies to itself."""
+    l1_url: str | None = None
 
 
 def is_devnet(directory: Path) -> bool:
@@ -91,6 +93,13 @@ def create(
     return tuple(read_home(directory / node.name) for node in configs)
 
 
+def prepare_directory(directory: Path) -> None:
+    """Create the directory of a new network. Raise `DevnetError` if it exists and is not empty."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if any(directory.iterdir()):
+        raise DevnetError(f"{directory} is not empty; choose a new or empty directory", "directory_not_empty")
+
+
 def write_network(
     directory: Path,
     network: NetworkSpec,
@@ -99,9 +108,7 @@ def write_network(
     passphrase: bytes | None = None,
 ) -> None:
     """Write the homes, genesis and account keys. Raise `DevnetError` unless the directory is new or empty."""
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if any(directory.iterdir()):
-        raise DevnetError(f"{directory} is not empty; choose a new or empty directory", "directory_not_empty")
+    prepare_directory(directory)
     write_homes(network, directory, configs, is_devnet, passphrase)
     peers = get_public_addresses(configs)
     (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
@@ -119,8 +126,10 @@ def check_genesis_options(
     allocations: tuple[str, ...] = (),
     state_files: tuple[str, ...] = (),
     parameters: tuple[str, ...] = (),
-) -> None:
-    """Raise `DevnetError` if an option is set and differs from the value that the devnet was created with."""
+    l1: str | None = None,
+    freeze_delay: int | None = None,
+) -> DevnetConfig:
+    """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
     path = directory / CONFIG_FILE
     try:
@@ -134,6 +143,8 @@ def check_genesis_options(
         ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
         ("--param", " --param ".join(config.parameters) or None, parameters in ((), config.parameters)),
         ("--seed", config.seed, seed in (None, config.seed)),
+        ("--l1", config.l1, l1 in (None, config.l1)),
+        ("--freeze-delay", config.freeze_delay, freeze_delay in (None, config.freeze_delay)),
     ):
         if not matches:
             created = f"without {option}" if original is None else f"with {option} {original}"
@@ -141,6 +152,7 @@ def check_genesis_options(
                 f"{directory} was created {created}; omit {option} to resume it, or choose another --home",
                 "conflicting_option",
             )
+    return config
 
 
 def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:
@@ -200,6 +212,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.durability": options.durability,
             "storage.retain_heights": options.retain_heights,
             "storage.retain_bytes": options.retain_bytes,
+            "l1.url": options.l1_url,
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": "",

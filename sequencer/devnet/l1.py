@@ -33,10 +33,8 @@ from sequencer.types.primitives import SYSTEM_NAME, RollupId
 ANVIL = "anvil"
 """The value of `--l1` that starts a local chain."""
 STATE_FILE = "anvil.json"
-EPOCH_MS = 10_000
-"""The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 EXTERNAL_DEPOSIT_GWEI = 10**6
-"""The default deposit per account and rollup on a chain whose ether may be scarce."""
+"""The deposit per account and rollup on an existing chain. It is small, because everyone knows the accounts' keys."""
 MIN_FREEZE_EPOCHS = 3
 POLL_SECONDS = 0.3
 FUNDING_TIMEOUT_SECONDS = 60
@@ -96,16 +94,17 @@ async def deploy_contract(
     return replace(network, genesis=structs.replace(genesis, l1=contract.config))
 
 
-async def fund_accounts(network: NetworkSpec, access: L1Access, gwei: int | None) -> None:
-    """Deposit `gwei` for each of the devnet's users on every embedded rollup that can hold ether."""
-    if gwei is None:
-        gwei = EXTERNAL_DEPOSIT_GWEI if access.pid is None else ACCOUNT_BALANCE // WEI_PER_GWEI
+async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None) -> NetworkSpec:
+    """Call `deploy_contract`, and deposit for each of the devnet's users on every rollup that has a bridge."""
+    network = await deploy_contract(network, access, freeze_delay_seconds, get_address(access.key))
+    gwei = EXTERNAL_DEPOSIT_GWEI if access.pid is None else ACCOUNT_BALANCE // WEI_PER_GWEI
     async with L1Client(access.url) as l1:
         contract = await SettlementContract.connect(l1, network.genesis.l1)
         # Deposits of one L1 block share a segment, so they are all sent before the first is awaited.
-        sent = [await contract.send_deposit(access.key, *each, gwei) for each in _list_recipients(network) if gwei]
+        sent = [await contract.send_deposit(access.key, *each, gwei) for each in _list_recipients(network)]
         for transaction_hash in sent:
             await l1.wait(transaction_hash)
+    return network
 
 
 def _list_recipients(network: NetworkSpec) -> Iterator[tuple[RollupId, bytes]]:
@@ -125,12 +124,16 @@ async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]
         with trio.move_on_after(FUNDING_TIMEOUT_SECONDS):
             while True:
                 with suppress(SequencerError):
-                    state = await client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, ETHER_DEPOSITED_KEY))
+                    state = await client.request(
+                        methods.GET_STATE, methods.StateParams(SYSTEM_NAME, ETHER_DEPOSITED_KEY)
+                    )
                     if int(state.value or 0) >= status.deposited:
                         return
                 client.switch_endpoint()
                 await trio.sleep(POLL_SECONDS)
-    raise DevnetError(f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see the nodes' logs", "timeout")
+    raise DevnetError(
+        f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see the nodes' logs", "timeout"
+    )
 
 
 async def relay(

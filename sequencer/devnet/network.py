@@ -26,13 +26,15 @@ from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.node.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
 from sequencer.node.key_sets import KeySet
 from sequencer.plugins import load_vm
-from sequencer.types.genesis import ANVIL_VM, DEVELOPMENT_TIME_MS, Genesis, GenesisValidator, Rollup, RollupKind
+from sequencer.types.genesis import ANVIL_VM, DEVELOPMENT_TIME_MS, EVM_VM, Genesis, GenesisValidator, Rollup, RollupKind
 from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import Address
 
 MAX_LOCAL_VALIDATORS = 32
 CLIENT_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
+L1_EPOCH_MS = 10_000
+"""The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
@@ -54,6 +56,10 @@ class DevnetConfig:
     """The `--param` entries, each `NAME=VALUE`."""
     has_public_keys: bool = True
     """Whether EVM rollups fund anvil's accounts, whose keys everyone knows."""
+    l1: str | None = None
+    """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
+    freeze_delay: int | None = None
+    """The `--freeze-delay` option."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +104,8 @@ def generate_network(
     parameters = _scale_timing(config.validators)
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
+    if config.l1 and config.has_public_keys:
+        parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
     genesis = Genesis(
         name=config.name,
         time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
@@ -162,7 +170,8 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
             )
         kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
-        entries = dict(make_rollup_state(config.vm, accounts, funded, network.has_public_keys)) | overrides[config.name]
+        has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM)
+        entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether)) | overrides[config.name]
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
         rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin))

@@ -26,6 +26,7 @@ from sequencer.devnet.dashboard import Dashboard
 from sequencer.devnet.fault_types import NodeFaults
 from sequencer.devnet.faults.controller import FaultController
 from sequencer.devnet.faults.methods import invoke
+from sequencer.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
 from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home
@@ -73,6 +74,9 @@ class Reporter(Protocol):
     def on_fault(self, fault: Mapping[str, Any]) -> None:
         """Report a fault, or a `restart`, `resume` or `heal`, in the form that `fault_list` uses."""
 
+    def on_relay(self, event: Mapping[str, Any]) -> None:
+        """Report a checkpoint that the relayer has posted, or its failure to do so."""
+
     def on_stopped(self, totals: Totals) -> None: ...
 
 
@@ -92,6 +96,7 @@ class Supervisor:
     """Whether the devnet has run before, in which case its existing blocks are not reported."""
     restart_command: Sequence[str]
     """Runs a node when its home is appended."""
+    l1: L1Access | None = None
     _control_url: str = ""
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
@@ -110,10 +115,13 @@ class Supervisor:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
+            genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children]
+            if self.l1 is not None and not self.is_resumed:
+                await wait_for_funds(self.l1, genesis, urls)
             async with trio.open_nursery() as nursery:
                 start_node = partial(self._start_node, nursery)
                 faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
-                dashboard = Dashboard(self.homes[0].genesis, self.children)
+                dashboard = Dashboard(genesis, self.children)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
                 server = ControlServer(endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
@@ -122,6 +130,8 @@ class Supervisor:
                 for home, child in zip(self.homes, self.children, strict=True):
                     nursery.start_soon(self._watch, home, child)
                 nursery.start_soon(self._follow)
+                if self.l1 is not None:
+                    nursery.start_soon(relay, self.l1, genesis, urls, self.reporter.on_relay)
                 if is_stdin_watched:
                     nursery.start_soon(stop_on_closed_stdin, nursery.cancel_scope, lambda _: None)
         finally:
@@ -136,6 +146,8 @@ class Supervisor:
     def _write_ready(self) -> None:
         is_latest_devnet = not self._ready or ready.is_published(self._ready)
         self._ready = ready.make_ready(self.directory, self.homes, self.children, self._control_url)
+        if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
+            self._ready["l1"] = describe_l1(self.l1, config)
         if is_latest_devnet:
             ready.publish(self._ready)
         if self.ready_file is not None:

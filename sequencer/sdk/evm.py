@@ -182,10 +182,13 @@ class _BundleReport(Struct, rename="camel"):
 class EvmClient(AsyncResource):
     """A client for all EVM rollups of a network. Use it with `async with`."""
 
-    def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None) -> None:
-        """Take the root URLs of one or more nodes. Without a `genesis`, the client trusts that of the first node."""
-        self.client = Client(urls, genesis)
-        self._has_genesis = genesis is not None
+    def __init__(self, urls: str | Sequence[str] | Client, genesis: Genesis | None = None) -> None:
+        """Take the root URLs of one or more nodes, or a `Client` that has a genesis.
+
+        With URLs and no `genesis`, the client trusts that of the first node.
+        """
+        self.client = urls if isinstance(urls, Client) else Client(urls, genesis)
+        self._has_genesis = genesis is not None or isinstance(urls, Client)
         self._nonce_lock = anyio.Lock()
         self._executors: dict[str, Endpoint] = {}
 

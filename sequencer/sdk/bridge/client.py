@@ -90,7 +90,7 @@ class Bridge:
         """Queue a signed item on the L1 (B8). Raise `LocalError` before paying if the network would ignore it."""
         checked = check_forced_item(item, self.client.genesis.item_rules, verify_ed25519)
         if isinstance(checked, Rejection):
-            raise LocalError(f"the item cannot be forced: {checked}")
+            raise LocalError(f"the item cannot be forced: {checked.reason.value} at {checked.path}: {checked.detail}")
         return await self.contract.force(key, item)
 
     async def force_bundle(
@@ -129,7 +129,7 @@ class Bridge:
             return _require_commit(await self.client.transact(builder, owner)).height
         data = encode_call("withdraw(address)", payee)
         call = Call(rollup, WITHDRAWALS_ADDRESS, data, key=owner, value=gwei * WEI_PER_GWEI)
-        return (await EvmClient.wrap(self.client).transact(call)).height or 0
+        return (await EvmClient(self.client).transact(call)).height or 0
 
     async def wait_until_anchored(self, height: Height, seconds: float = DEFAULT_WAIT_SECONDS) -> None:
         """Wait until the contract has a checkpoint at or above `height`. Raise `L1Error` if time runs out."""
