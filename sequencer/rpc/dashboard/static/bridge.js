@@ -1,0 +1,45 @@
+// Shows what the log has learned from the settlement contract. The section stays hidden on a network without an L1.
+
+import { code, formatNumber, heightLink, html, render, statusLabel, table } from "./dom.js";
+import { call } from "./rpc.js";
+
+const GWEI_PER_ETHER = 1_000_000_000n;
+
+export async function updateBridge() {
+  const bridge = await call("seq_bridgeStatus");
+  document.getElementById("bridge-section").hidden = false;
+  const anchored = bridge.anchored_epochs > 0;
+  render(
+    "bridge",
+    table(
+      ["State", "Anchored height", "Inbox", "Deposited"],
+      [[
+        describeState(bridge),
+        anchored ? [heightLink(bridge.anchored_height), `, epoch ${formatNumber(bridge.anchored_epochs - 1)}`] : "none yet",
+        describeInbox(bridge),
+        `${formatEther(bridge.ether_deposited)} ether`,
+      ]],
+    ),
+    html("p", { class: "note" }, "Contract ", code(bridge.contract.slice(0, 10)), ` on chain ${bridge.l1_chain_id}. `,
+      bridge.is_frozen ? "Ether transfers above the anchored height are void." : "Only finalized L1 blocks count."),
+  );
+}
+
+function describeState({ is_frozen: isFrozen, reader }) {
+  if (isFrozen) return statusLabel("unhealthy", "Frozen");
+  if (reader?.state === "halted") return statusLabel("unhealthy", "A finalized L1 block changed");
+  if (reader?.state === "unavailable") return statusLabel("slow", "L1 unreachable");
+  return statusLabel("healthy", "Open");
+}
+
+function describeInbox({ inbox_count: executed, reader }) {
+  const waiting = (reader?.finalized_count ?? 0) - executed;
+  return `${formatNumber(executed)} executed${waiting > 0 ? `, ${formatNumber(waiting)} waiting` : ""}`;
+}
+
+/** Amounts are decimal strings, because they can exceed the precision of a number. */
+function formatEther(text) {
+  const gwei = BigInt(text);
+  const fraction = (gwei % GWEI_PER_ETHER).toString().padStart(9, "0").replace(/0+$/, "");
+  return (gwei / GWEI_PER_ETHER).toLocaleString("en-US") + (fraction && `.${fraction}`);
+}
