@@ -1,0 +1,110 @@
+"""The bridge example and commands, with real nodes and a real anvil. The tests share one devnet and run in order."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from sequencer.cli.main import main
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.ethereum.transaction import get_address
+from sequencer.examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
+from sequencer.sdk.evm import EvmClient
+from sequencer.types.inbox import WEI_PER_GWEI
+from tests.support.repository import ROOT
+from tests.support.tools import TOOL_PATH, needs_foundry
+
+pytestmark = [needs_foundry, pytest.mark.slow, pytest.mark.timeout(300)]
+
+
+@pytest.fixture(scope="module")
+def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", TOOL_PATH)
+        patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("bridge")))
+        with make_devnet() as devnet:
+            yield Story(devnet, print)
+
+
+class Cli:
+    """Runs commands in this process, against the latest devnet."""
+
+    def __init__(self, capture: pytest.CaptureFixture[str]) -> None:
+        self._capture = capture
+
+    def __call__(self, *arguments: object, code: int = 0) -> Any:
+        returned, output = main([*map(str, arguments), "--json"]), self._capture.readouterr()
+        assert returned == code, output
+        return json.loads(output.out.splitlines()[-1])
+
+
+@pytest.fixture
+def cli(story: Story, capsys: pytest.CaptureFixture[str]) -> Cli:
+    return Cli(capsys)
+
+
+def test_example_deposits_trades_forces_and_withdraws(story: Story) -> None:
+    trio.run(story.use_bridge)
+    assert story.checks == dict.fromkeys(
+        ("deposited", "registered", "traded", "forced", "withdrawn", "paid_once"), True
+    )
+
+
+async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_deposit(story: Story) -> None:
+    devnet, key, victim = story.devnet, derive_key(2), bytes(range(20))
+    async with connect(devnet, "val0") as bridge:
+        l1 = bridge.contract.l1
+
+        async def let_blocks_pass() -> None:
+            await trio.to_thread.run_sync(devnet.wait_for_height, ["val0"], devnet.get_height("val0") + 4)
+
+        await l1.call("evm_setIntervalMining", [0])
+        sent = await bridge.contract.send_deposit(key, 3, victim, 7 * ONE_ETHER)
+        await l1.call("evm_mine", [])
+        await l1.wait(sent)
+        await let_blocks_pass()
+        await l1.call("anvil_reorg", [1, []])
+        await l1.call("anvil_dropTransaction", [sent])
+        await l1.call("evm_setIntervalMining", [1])
+
+        os.killpg(devnet.ready["l1"]["pid"], signal.SIGSTOP)
+        try:
+            await let_blocks_pass()
+        finally:
+            os.killpg(devnet.ready["l1"]["pid"], signal.SIGCONT)
+
+        receipt = await bridge.wait_for_entry(await bridge.deposit(key, "evm-a", victim, ONE_ETHER), WAIT_SECONDS)
+        assert await EvmClient(bridge.client).get_balance("evm-a", victim) == ONE_ETHER * WEI_PER_GWEI
+        await bridge.client.wait_for_anchored(receipt.bundle_id, WAIT_SECONDS)
+        assert (await bridge.client.get_receipt(receipt.bundle_id)).finality == "anchored"
+
+
+def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:
+    assert cli("bridge", "deposit", "alpha", "2ether", "--to", "alice")["status"] == "committed"
+    assert cli("bridge", "force", ROOT / "docs/examples/bundles/swap.json")["status"] == "committed"
+    assert cli("bridge", "withdraw", "alpha", "1.5ether", "--from", "alice")["ether"] == "1.5"
+    assert cli("bridge", "withdraw")["status"] == "nothing_due"
+    assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
+    assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
+
+
+def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, cli: Cli, tmp_path: Path) -> None:
+    trio.run(story.exit_dead_network)
+    assert (story.checks["not_early"], story.checks["exited"]) == (True, True)
+
+    status, saved, (by_file, by_home) = cli("bridge", "status"), tmp_path / "proof", map(derive_key, (4, 5))
+    assert status["frozen"]
+    payee = "0x" + get_address(by_file).hex()
+    cli("PROOF")
+    story.devnet.kill("full0")
+    assert cli("bridge", "exit", "--to", payee, "--proof", saved)["ether"] == "20000"
+    arguments = ("bridge", "exit", "--private-key", by_home.hex(), "--home", story.devnet.get_home("full0"))
+    assert cli(*arguments)["ether"] == "20000"
+    assert cli(*arguments)["status"] == "nothing_due"
