@@ -172,9 +172,8 @@ def force(
         return wallet.sign(await wallet.complete(window | draft)).item_bytes
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        return await _follow_entry(
-            bridge, await bridge.force(_choose_key(bridge, private_key), await read(bridge)), wait
-        )
+        record = await bridge.force(_choose_key(bridge, private_key), await read(bridge))
+        return await _follow_entry(bridge, record, wait)
 
     _run(run, url, l1, genesis, as_json)
 
@@ -267,9 +266,7 @@ def status(l1: L1Url = None, genesis: GenesisFile = None, url: RpcUrl = None, as
             "deposited_ether": format_ether(state.deposited),
             "claimed_ether": format_ether(state.paid),
             "frozen": state.is_frozen,
-            "freezable_in_seconds": None
-            if state.freezable_at is None
-            else max(0, state.freezable_at - state.block_time),
+            "freezable_in_seconds": state.freezable_at and max(0, state.freezable_at - state.block_time),
         }
 
     _run(run, url, l1, genesis, as_json)

@@ -10,7 +10,6 @@ from pathlib import Path
 import trio
 from msgspec import structs
 
-from sequencer.api import methods
 from sequencer.api.encoding import to_hex
 from sequencer.devnet.accounts import USER_ACCOUNTS
 from sequencer.devnet.anvil import run_l1_anvil
@@ -26,9 +25,9 @@ from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import Relayer, describe_report
 from sequencer.sdk.client import Client
 from sequencer.types.genesis import EVM_VM, Genesis, RollupKind
-from sequencer.types.inbox import ETHER_DEPOSITED_KEY, WEI_PER_GWEI
+from sequencer.types.inbox import WEI_PER_GWEI
 from sequencer.types.l1 import L1Config
-from sequencer.types.primitives import SYSTEM_NAME, RollupId
+from sequencer.types.primitives import RollupId
 
 ANVIL = "anvil"
 """The value of `--l1` that starts a local chain."""
@@ -124,16 +123,11 @@ async def wait_for_funds(access: L1Access, genesis: Genesis, urls: Sequence[str]
         with trio.move_on_after(FUNDING_TIMEOUT_SECONDS):
             while True:
                 with suppress(SequencerError):
-                    state = await client.request(
-                        methods.GET_STATE, methods.StateParams(SYSTEM_NAME, ETHER_DEPOSITED_KEY)
-                    )
-                    if int(state.value or 0) >= status.deposited:
+                    if (await client.get_bridge_status()).ether_deposited >= status.deposited:
                         return
                 client.switch_endpoint()
                 await trio.sleep(POLL_SECONDS)
-    raise DevnetError(
-        f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see the nodes' logs", "timeout"
-    )
+    raise DevnetError(f"the deposits are not credited after {FUNDING_TIMEOUT_SECONDS} s; see node.log", "timeout")
 
 
 async def relay(
