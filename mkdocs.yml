@@ -65,6 +65,7 @@ nav:
           - guides/bundles.md
           - guides/evm.md
           - guides/accounts.md
+          - guides/bridge.md
           - guides/fees.md
           - guides/streaming.md
           - clients/typescript/README.md
@@ -94,6 +95,7 @@ nav:
       - specs/glossary.md
       - specs/ordering.md
       - specs/atomicity.md
+      - specs/l1-contract.md
       - specs/evm.md
       - specs/execution-api.md
       - specs/objects.md

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def example(
     name: Annotated[
-        Literal["arbitrage", "swap", "guard", "message", "external_swap", "staking"],
+        Literal["arbitrage", "swap", "guard", "message", "external_swap", "staking", "bridge"],
         Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
@@ -34,8 +34,9 @@ def example(
     message        An asynchronous transfer to another rollup
     external_swap  A swap with a payout on an external rollup
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
+    bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     """
-    if name == "staking":
+    if name in ("staking", "bridge"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         raise Exit(import_module(f"sequencer.examples.{name}").main(as_json))
     url = resolve_url(url)

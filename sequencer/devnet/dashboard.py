@@ -30,6 +30,7 @@ _READS = (
     methods.STATUS,
     methods.VALIDATORS,
     methods.VOTES,
+    methods.BRIDGE_STATUS,
     methods.GET_BLOCK,
     methods.GET_BLOCKS,
     methods.GET_BUNDLE_RECEIPT,

@@ -4,35 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Self, TypeAlias
 
 import anyio
 
-from sequencer.api import methods
-from sequencer.api.claims import ClaimsParams
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.execution.vm.registry import has_balances
 from sequencer.light import VerifiedReceipt
-from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
 from sequencer.sdk.bridge.l1 import POLL_SECONDS, L1Client, L1Error
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, RejectedError, ResponseError, UnreachableError
-from sequencer.sdk.evm import Call, EvmClient
-from sequencer.types.bundle import SET_EXIT, WITHDRAW
-from sequencer.types.claims import EXIT_PREFIX, WITHDRAWALS_ADDRESS, ClaimKind, ClaimProof
+from sequencer.sdk.evm import EvmClient
+from sequencer.types.bundle import MAX_CHANNEL
+from sequencer.types.claims import EXIT_PREFIX, ClaimKind, ClaimProof
 from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
-from sequencer.types.inbox import FORCED_ONLY_HEIGHT, WEI_PER_GWEI, ForcedItem, compute_entry_id
+from sequencer.types.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
 from sequencer.types.item import check_forced_item, compute_item_id
 from sequencer.types.outcome import Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
 
 DEFAULT_WAIT_SECONDS = 60.0
-MAX_CLAIM_PAGES = 1_000
 MAX_PAYMENT_ATTEMPTS = 10
 
 ClaimSource: TypeAlias = Callable[[Epoch, bytes], Awaitable[Sequence[ClaimProof]]]
@@ -78,13 +73,14 @@ class Bridge:
 
     async def set_exit(self, key: bytes, account: Account, payee: bytes) -> None:
         """Register an account's exit address. An account without a fee balance does so through the L1."""
-        builder = BundleBuilder(self.client.genesis).add_system_operation(account, operation(SET_EXIT, payee))
+        builder = BundleBuilder(self.client.genesis).add_exit_address(account, payee)
         try:
             _require_commit(await self.client.transact(builder, account))
         except RejectedError as error:
             if error.reason != "UNFUNDED":
                 raise
-            await self.force_bundle(key, builder, account)
+            # On the last channel, the account's ordinary transactions do not take its sequence number meanwhile.
+            await self.force_bundle(key, builder, account, channel=MAX_CHANNEL)
 
     async def force(self, key: bytes, item: bytes) -> InboxRecord:
         """Queue a signed item on the L1 (B8). Raise `LocalError` before paying if the network would ignore it."""
@@ -125,11 +121,8 @@ class Bridge:
             needed = "a secp256k1 key" if target.vm == EVM_VM else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         if isinstance(owner, Account):
-            builder = BundleBuilder(self.client.genesis).add_leg(rollup, owner, [operation(WITHDRAW, payee, gwei)])
-            return _require_commit(await self.client.transact(builder, owner)).height
-        data = encode_call("withdraw(address)", payee)
-        call = Call(rollup, WITHDRAWALS_ADDRESS, data, key=owner, value=gwei * WEI_PER_GWEI)
-        return (await EvmClient(self.client).transact(call)).height or 0
+            return _require_commit(await self.client.withdraw(owner, rollup, payee, gwei)).decided_height
+        return (await EvmClient(self.client).withdraw(rollup, gwei, key=owner, payee=payee)).height or 0
 
     async def wait_until_anchored(self, height: Height, seconds: float = DEFAULT_WAIT_SECONDS) -> None:
         """Wait until the contract has a checkpoint at or above `height`. Raise `L1Error` if time runs out."""
@@ -146,33 +139,21 @@ class Bridge:
 
     async def collect(self, key: bytes, payee: bytes) -> int:
         """Call `collect_claims` with proofs from the client's nodes."""
-        return await collect_claims(self.contract, key, payee, partial(fetch_claims, self.client))
+        return await collect_claims(self.contract, key, payee, self._fetch_claims)
+
+    async def _fetch_claims(self, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
+        """Ask the first node that has the epoch. It need not reach any validator."""
+        for _ in self.client.endpoints[1:]:
+            with suppress(ResponseError):
+                return await self.client.get_claims(payee, epoch)
+            self.client.switch_endpoint()
+        return await self.client.get_claims(payee, epoch)
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
         if rollup.kind is not RollupKind.EMBEDDED or not (rollup.vm == EVM_VM or has_balances(rollup)):
             raise LocalError(f"rollup: {name} has no bridge; choose an embedded rollup that has balances or an EVM")
         return rollup
-
-
-async def fetch_claims(client: Client, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
-    """Return a payee's claims from the first node that has the epoch. That node need not reach any validator."""
-    for _ in client.endpoints[1:]:
-        with suppress(ResponseError):
-            return await _fetch_pages(client, epoch, payee)
-        client.switch_endpoint()
-    return await _fetch_pages(client, epoch, payee)
-
-
-async def _fetch_pages(client: Client, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
-    proofs: list[ClaimProof] = []
-    start: int | None = 0
-    for _ in range(MAX_CLAIM_PAGES):
-        page = await client.request(methods.GET_CLAIMS, ClaimsParams(payee, epoch, start))
-        proofs += [claim.to_proof() for claim in page.claims]
-        if (start := page.next) is None:
-            break
-    return proofs
 
 
 async def collect_claims(contract: SettlementContract, key: bytes, payee: bytes, source: ClaimSource) -> int:

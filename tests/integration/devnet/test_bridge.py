@@ -102,7 +102,8 @@ def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, c
     status, saved, (by_file, by_home) = cli("bridge", "status"), tmp_path / "proof", map(derive_key, (4, 5))
     assert status["frozen"]
     payee = "0x" + get_address(by_file).hex()
-    cli("PROOF")
+    source = ("--rpc", story.devnet.get_url("full0"), "--epoch", status["anchored_epochs"] - 1)
+    cli("proof", "solvency", "--address", payee, "--asset", "eth", "--out", saved, *source)
     story.devnet.kill("full0")
     assert cli("bridge", "exit", "--to", payee, "--proof", saved)["ether"] == "20000"
     arguments = ("bridge", "exit", "--private-key", by_home.hex(), "--home", story.devnet.get_home("full0"))

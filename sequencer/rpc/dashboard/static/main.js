@@ -1,5 +1,6 @@
 // Starts the dashboard. It polls instead of using /events, so that each request can go to a different node of a devnet.
 
+import { updateBridge } from "./bridge.js";
 import { Chain } from "./chain.js";
 import { startControls } from "./controls.js";
 import { searchUrl } from "./dom.js";
@@ -34,5 +35,7 @@ await refresh();
 showSearchResult(chain);
 repeat(refresh, BLOCKS_POLL_MS);
 repeat(() => refreshStaking().catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
+// The call fails on a network without an L1.
+repeat(() => updateBridge().catch(() => {}), METRICS_POLL_MS);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
 repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);
