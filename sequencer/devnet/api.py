@@ -160,12 +160,16 @@ class Devnet:
             return
         if node in self._unsupervised:
             self.kill(node)
-        process = self._start_unsupervised(node)
+        self._start_unsupervised(node)
+        self._wait_until_started(node)
+
+    def _wait_until_started(self, node: str) -> None:
+        process = self._unsupervised[node]
         wait_until(
             lambda: process.poll() is not None or self.is_responding(node), MAX_READY_SECONDS, f"{node} to start"
         )
         if process.poll() is not None:
-            raise DevnetError(f"{node} did not start; see {self.get_output_path(node)}", "failed")
+            raise DevnetError(f"{node} did not start: {self.get_output_path(node).read_text()[-2000:]}", "failed")
 
     def pause(self, node: str) -> None:
         """Suspend a node with SIGSTOP. Its sockets stay open."""
@@ -364,30 +368,35 @@ class Devnet:
         self._added.append({"name": name, "rpc": f"http://127.0.0.1:{port}", "home": str(home)})
         self._start_unsupervised(name)
 
-    def add_validator(self, name: str) -> None:
-        """Start a candidate and stake one unit of power for it. Of the fault methods, only `kill` and `restart` apply.
+    def add_validators(self, *names: str) -> None:
+        """Start candidates, wait until they have caught up, and stake one unit of power for each.
 
-        It serves two epochs later at the earliest, which `wait_for_committee` awaits. Use `--epoch-seconds`.
+        They serve two epochs later at the earliest, which `wait_for_committee` awaits, so use `--epoch-seconds`. Of the
+        fault methods, only `kill` and `restart` apply to them.
 
         Raises:
-            DevnetError: The name is invalid or in use, the node did not start, or a transaction aborted.
+            DevnetError: A name is invalid or in use, a node did not start, or a transaction aborted.
         """
-        from sequencer.devnet.candidates import bond_candidate, create_candidate
+        from sequencer.devnet.candidates import bond_candidates, create_candidate
 
         others = [self.get_home(other) for other in (*self.validators, *self._candidates)]
-        home = create_candidate(others[0].parent, name, others)
-        self._added.append({"name": name, "rpc": f"http://{home.config.rpc.listen}", "home": str(home.path)})
-        self.restart(name)
-        bond_candidate(home, [self.get_url(each) for each in self._list_responding_validators()])
-        self._candidates.append(name)
+        homes = [create_candidate(others[0].parent, name, others) for name in names]
+        for name, home in zip(names, homes, strict=True):
+            self._added.append({"name": name, "rpc": f"http://{home.config.rpc.listen}", "home": str(home.path)})
+            self._start_unsupervised(name)
+        running = self._list_responding_validators()
+        for name in names:
+            self._wait_until_started(name)
+            self.wait_until_synced(name, running[:1], MAX_CONTROL_SECONDS)
+        self._candidates += names
+        bond_candidates(homes, [self.get_url(each) for each in running])
 
-    def retire_validator(self, name: str) -> None:
-        """Unbond a validator's stake. It keeps running, and serves for at least the current and the next epoch."""
-        from sequencer.devnet.candidates import unbond_validator
-        from sequencer.node.home import read_home
+    def retire_validators(self, *names: str) -> None:
+        """Unbond validators' stakes. They keep running, and serve for at least the current and the next epoch."""
+        from sequencer.devnet.candidates import unbond_validators
 
         urls = [self.get_url(each) for each in self._list_responding_validators()]
-        unbond_validator(read_home(self.get_home(name)), urls)
+        unbond_validators([self.get_home(name) for name in names], urls)
 
     def get_committee(self, node: str | None = None) -> list[str]:
         """Return the names in the current committee, according to `node` or else to a running validator."""
@@ -402,7 +411,7 @@ class Devnet:
         )
 
     def _list_responding_validators(self) -> list[str]:
-        """Return the running validators and candidates. Those added later may still be syncing, so they come last."""
+        """Return the running validators and candidates."""
         if names := [name for name in (*self.validators, *self._candidates) if self.is_responding(name)]:
             return names
         raise DevnetError("no validator responds; restart one", "no_validator")

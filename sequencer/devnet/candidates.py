@@ -6,7 +6,7 @@ A home is the directory with a node's keys, settings and data.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -62,27 +62,34 @@ def describe_seed(path: Path) -> str:
     return f"{compute_peer_ids(home.keys)['open']}@{get_p2p_addresses(home)['open']}"
 
 
-def bond_candidate(home: Home, urls: Sequence[str]) -> None:
-    """Fund a candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
-    account, unit = _read_account(home.path), home.genesis.parameters.stake_unit
+def bond_candidates(homes: Sequence[Home], urls: Sequence[str]) -> None:
+    """Fund each candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
 
-    async def send() -> None:
-        async with Client(urls, home.genesis) as client:
-            await request_funds(client, account.address, fee_amount=FEE_AMOUNT + unit, asset_amount=0)
-            _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
-            _check("bond", await client.bond(account, unit))
+    async def bond(client: Client, home: Home) -> None:
+        account, unit = _read_account(home.path), home.genesis.parameters.stake_unit
+        await request_funds(client, account.address, fee_amount=FEE_AMOUNT + unit, asset_amount=0)
+        _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
+        _check("bond", await client.bond(account, unit))
 
-    trio.run(send)
+    trio.run(_send_each, bond, homes, urls)
 
 
-def unbond_validator(home: Home, urls: Sequence[str]) -> None:
-    """Unbond the one unit of voting power that a devnet's validator starts with."""
+def unbond_validators(paths: Sequence[Path], urls: Sequence[str]) -> None:
+    """Unbond the one unit of voting power with which a devnet's validators start. `paths` are their homes."""
 
-    async def send() -> None:
-        async with Client(urls, home.genesis) as client:
-            _check("unbond", await client.unbond(_read_account(home.path), home.genesis.parameters.stake_unit))
+    async def unbond(client: Client, home: Home) -> None:
+        _check("unbond", await client.unbond(_read_account(home.path), home.genesis.parameters.stake_unit))
 
-    trio.run(send)
+    trio.run(_send_each, unbond, [read_home(path) for path in paths], urls)
+
+
+async def _send_each(
+    send: Callable[[Client, Home], Awaitable[None]], homes: Sequence[Home], urls: Sequence[str]
+) -> None:
+    async with Client(urls) as client:
+        await client.fetch_genesis()
+        for home in homes:
+            await send(client, home)
 
 
 def _check(operation: str, receipt: VerifiedReceipt) -> None:

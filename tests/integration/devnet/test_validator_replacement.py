@@ -102,10 +102,8 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
     with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"]) as devnet:
         load, remaining = Load(devnet), devnet.validators
         with load.run():
-            for newcomer in NEWCOMERS:
-                devnet.add_validator(newcomer)
-            for original in devnet.validators:
-                devnet.retire_validator(original)
+            devnet.retire_validators(*devnet.validators)
+            devnet.add_validators(*NEWCOMERS)
             while remaining:
                 wait_until(
                     lambda: any(name not in devnet.get_committee(name) for name in remaining), MAX_SECONDS, "a leaver"
