@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Exit, Option, Typer
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl
-from sequencer.cli.output import print_result
+from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.keys import read_passphrase
 
 if TYPE_CHECKING:
@@ -72,6 +72,32 @@ def set_keys(
         )
 
     _transact(register, key, passphrase_file, url, as_json, node.genesis.chain_id)
+
+
+@app.command("list")
+def list_stakes(
+    account: Annotated[
+        str | None, Argument(metavar="[ACCOUNT]", help="Show only this address, key or devnet account.")
+    ] = None,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the stakes of the validators and candidates, with their power in this epoch and the next."""
+    from sequencer.api.encoding import to_json
+    from sequencer.cli.wallet import run_with_wallet
+
+    async def query(wallet: Wallet) -> Any:
+        return to_json(await wallet.client.get_stakes(None if account is None else wallet.get_address(account)))
+
+    response = run_with_wallet(url, (), passphrase_file, query)
+    if as_json:
+        print_json(response)
+        return
+    for stake in response["stakes"]:
+        print_line(stake.pop("name", None) or "(no keys registered)", "bold cyan")
+        print_result(stake, indent="  ")
+    print_line(f"Epoch {response['epoch']}. Total stake {response['total_staked']}, unit {response['stake_unit']}")
 
 
 def _transact(

@@ -175,15 +175,22 @@ class Supervisor:
         if child not in self.children:
             return
         rollup = home.config.executor.rollup
-        remaining, has_quorum = self._check_executors(rollup) if rollup else self._check_validators()
+        remaining, has_quorum = self._check_executors(rollup) if rollup else await self._check_validators()
         message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
         self.reporter.on_node_exited(child.name, message, has_quorum)
 
-    def _check_validators(self) -> tuple[str, bool]:
-        genesis = self.homes[0].genesis
-        committee = genesis.get_committee(genesis.header.epoch)
-        running = [index for index, other in enumerate(self.children[: committee.size]) if other.is_running]
-        return f"{len(running)} of {committee.size} validators", committee.is_quorum(running)
+    async def _check_validators(self) -> tuple[str, bool]:
+        """Count the running members of the current committee. Those that joined later are assumed to be running."""
+        genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if child.is_running]
+        powers = {validator.name: validator.power for validator in genesis.validators}
+        if urls:
+            with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
+                async with Client(urls, genesis) as client:
+                    committee = await client.call("seq_validators", {})
+                powers = {validator["name"]: validator["power"] for validator in committee["validators"]}
+        stopped = {child.name for child in self.children if not child.is_running}
+        running = [power for name, power in powers.items() if name not in stopped]
+        return f"{len(running)} of {len(powers)} validators", 3 * sum(running) > 2 * sum(powers.values())
 
     def _check_executors(self, name: str) -> tuple[str, bool]:
         rollup = self.homes[0].genesis.get_rollup_by_name(name)

@@ -23,7 +23,6 @@ NETWORK = generate_network(DevnetConfig(4, DEFAULT_ROLLUPS, 5))
 def make_evidence(network: NetworkSpec, signer: int = 2, view: int = 9) -> bytes:
     """Return evidence that a validator voted both to nullify and to finalize one view (X3)."""
     key = network.keys[signer].key_sets[0].consensus
-    assert key is not None
     votes = []
     for kind, digest in ((SignatureKind.NULLIFY, ZERO_DIGEST), (SignatureKind.FINALIZE, bytes(31) + b"1")):
         message = compute_signing_bytes(network.genesis.chain_id, 0, kind, view, digest)

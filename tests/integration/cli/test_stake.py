@@ -1,0 +1,46 @@
+"""The `stake` commands and the staking example, on real processes."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.devnet.api import wait_until
+from sequencer.node.home import read_home
+from tests.support.devnet import start_devnet
+
+
+@pytest.mark.slow
+def test_stake_commands_bond_unbond_and_rotate_the_keys_of_a_running_validator(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha", "--epoch-seconds", "0.5") as devnet:
+        home, url = Path(devnet.ready["validators"][0]["home"]), devnet.ready["rpc"]
+        owner = str(home.parent / "accounts" / "val0-stake.pem")
+
+        def stake(*arguments: str) -> int:
+            capsys.readouterr()
+            return main(["stake", *arguments, "--rpc", url, "--json"])
+
+        assert stake("bond", "1", "--key", "alice") == 1
+        assert "BELOW_MINIMUM" in json.loads(capsys.readouterr().out)["reason"]
+        assert stake("bond", "3000000", "--key", "alice") == stake("unbond", "1000000", "--key", "alice") == 0
+        assert stake("list", "alice") == 0
+        (listed,) = json.loads(capsys.readouterr().out)["stakes"]
+        assert (listed["bonded"], listed["unbonding"]) == ("2000000", "1000000")
+
+        assert stake("set-keys", "--home", str(home), "--key", "alice") == 1
+        assert stake("set-keys", "--home", str(home), "--key", owner, "--rotate") == 0
+        key = f"0x{read_home(home).keys.key_sets[1].public_key.hex()}"
+        wait_until(lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the new key")
+        assert stake("bond", "1", "--key", owner) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_K3_staking_example_adds_a_validator_and_slashes_a_double_voter(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["example", "staking", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["committee"] == ["val0", "val1", "val2", "val4"]
