@@ -68,6 +68,7 @@ nav:
           - guides/bridge.md
           - guides/fees.md
           - guides/streaming.md
+          - guides/light-client.md
           - clients/typescript/README.md
       - Rollups:
           - guides/custom-vm.md
@@ -94,6 +95,8 @@ nav:
       - specs/system-model.md
       - specs/glossary.md
       - specs/ordering.md
+      - specs/epochs.md
+      - specs/light-client.md
       - specs/atomicity.md
       - specs/l1-contract.md
       - specs/evm.md

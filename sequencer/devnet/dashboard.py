@@ -31,6 +31,7 @@ _READS = (
     methods.VALIDATORS,
     methods.VOTES,
     methods.BRIDGE_STATUS,
+    methods.GET_EPOCH_CHANGES,
     methods.GET_BLOCK,
     methods.GET_BLOCKS,
     methods.GET_BUNDLE_RECEIPT,

@@ -45,7 +45,8 @@ class SampleSender:
         return await send(urls, names[0], names[-1], should_commit)
 
     async def _pay_gold(self, urls: Sequence[str], first: str, second: str, should_commit: bool) -> Digest:
-        async with Client(urls, self._genesis) as client:
+        async with Client(urls) as client:
+            await client.fetch_genesis()  # The nodes are this process's own, so no trusting period applies.
             accounts = {entry.name: Account(entry.seed, entry.name) for entry in await client.get_dev_accounts()}
             payer, recipient = accounts["dave"], accounts["carol"].address
             builder = BundleBuilder(self._genesis)
@@ -59,7 +60,7 @@ class SampleSender:
         key = derive_key(_EVM_SENDER_INDEX)
         # The mailbox contract reverts when it is sent ether.
         legs = ((first, get_address(key)), (second, get_address(key) if should_commit else MAILBOX_ADDRESS))
-        async with EvmClient(urls, self._genesis) as client:
+        async with EvmClient(urls) as client:
             item = await client.sign_bundle([Call(name, to, key=key, value=1, gas=_GAS_LIMIT) for name, to in legs])
             await client.submit(item)
             return item.id

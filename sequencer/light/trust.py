@@ -41,18 +41,21 @@ def is_development_network(genesis: Genesis) -> bool:
     return genesis.time_ms <= DEVELOPMENT_TIME_MS
 
 
+def get_trusting_period_ms(genesis: Genesis) -> float:
+    """Return how long after the end of its epoch a committee is trusted. It is infinite on a development network."""
+    return math.inf if is_development_network(genesis) else genesis.parameters.unbonding_ms * 2 // 3
+
+
 def compute_trust_expiry(genesis: Genesis, epoch: Epoch, get_change: Callable[[Epoch], EpochChange | None]) -> float:
     """Return the Unix time in milliseconds from which the signatures of an epoch's committee no longer count (E9).
 
     The period starts when the epoch ends or, if `get_change` does not know that time, when it can end at the earliest.
     """
-    if is_development_network(genesis):
-        return math.inf
-    parameters = genesis.parameters
+    epoch_ms = genesis.parameters.epoch_ms
     if (end := get_change(epoch)) is not None:
         end_ms = end.commitment.time_ms
     elif epoch > 0 and (start := get_change(epoch - 1)) is not None:
-        end_ms = start.commitment.time_ms + parameters.epoch_ms
+        end_ms = start.commitment.time_ms + epoch_ms
     else:
-        end_ms = genesis.time_ms + (epoch + 1) * parameters.epoch_ms
-    return end_ms + parameters.unbonding_ms * 2 // 3
+        end_ms = genesis.time_ms + (epoch + 1) * epoch_ms
+    return end_ms + get_trusting_period_ms(genesis)

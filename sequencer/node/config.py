@@ -16,6 +16,8 @@ from msgspec import Meta
 from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
 from sequencer.byzantine.registry import VALIDATOR_BEHAVIOURS
+from sequencer.errors import LocalError
+from sequencer.light.trust import TrustedEpoch
 from sequencer.rpc.config import RpcConfig
 from sequencer.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
 
@@ -70,6 +72,25 @@ class P2pConfig:
                 address.check(1, is_dialed=True)
             except ValueError as error:
                 raise ValueError(f"seeds.{peer_id}: {error}") from None
+
+
+@dataclass(frozen=True, slots=True)
+class SyncConfig:
+    """The `[sync]` table (E13)."""
+
+    trust: str = ""
+    """A recent "EPOCH:0xDIGEST", as `sequencer light` prints it. A new node needs it to install a snapshot once the
+    genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
+    """
+
+    def __post_init__(self) -> None:
+        try:
+            self.get_trust()
+        except LocalError as error:
+            raise ValueError(f"trust: {error}") from None
+
+    def get_trust(self) -> TrustedEpoch | None:
+        return TrustedEpoch.parse(self.trust) if self.trust else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +194,8 @@ class NodeConfig:
     """Connections to other nodes."""
     rpc: RpcConfig = field(default_factory=RpcConfig)
     """The HTTP server for JSON-RPC, streams, /health and /metrics."""
+    sync: SyncConfig = field(default_factory=SyncConfig)
+    """The starting point for catching up."""
     health: HealthConfig = field(default_factory=HealthConfig)
     """The health check, GET /health."""
     storage: StorageConfig = field(default_factory=StorageConfig)

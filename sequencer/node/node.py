@@ -180,6 +180,7 @@ async def _load_replica(home: Home, store: NodeStore) -> Replica:
         executor=executor,
         is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
+        trust=home.config.sync.get_trust(),
         local_retain_heights=home.config.storage.retain_heights,
         vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
     )

@@ -33,6 +33,7 @@ from sequencer.interop.ranked_inclusion import RankedInclusion
 from sequencer.lanes.lanes import Lanes
 from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
 from sequencer.light.follower import CommitteeFollower
+from sequencer.light.trust import get_trusting_period_ms
 from sequencer.mempool.mempool import Mempool
 from sequencer.mempool.screening import ItemScreen
 from sequencer.ordering.delivery import DeliveryQueue
@@ -56,13 +57,17 @@ from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.peer_messages import GetBatches, Have, Hello
-from sequencer.types.primitives import Height, Tip, ValidatorId, ValidatorIndex
+from sequencer.types.primitives import Height, Instant, Tip, ValidatorId, ValidatorIndex
 from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.signing import SignatureKind
 
 EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
 """The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
+TRUST_EXPIRED = (
+    "cannot sync: peers have pruned the next block, and this node's newest committee is too old to vouch for a "
+    "snapshot; set sync.trust in config.toml to what `sequencer light` prints on a node that you trust"
+)
 
 
 class Components:
@@ -94,7 +99,7 @@ class Components:
         self.config = config
         self._stored_alarm = recovery.alarm
         self.follower: CommitteeFollower = (
-            CommitteeFollower(genesis, config.verifier, recovery.epoch_changes)
+            CommitteeFollower(genesis, config.verifier, recovery.epoch_changes, config.trust)
             if previous is None
             else previous.follower
         )
@@ -189,6 +194,7 @@ class Components:
         self.vote_signer = VoteSigner(genesis.chain_id, epoch, signer, self.stored.votes, self.stored.certificates)
         if previous is not None and previous.committee.epoch == epoch:
             self.vote_signer.raise_highest_view(previous.consensus.view)
+        self._start_time_ms = start.time_ms
         closing_time_ms = start.time_ms + genesis.parameters.epoch_ms
         finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, head)
         anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
@@ -422,13 +428,24 @@ class Components:
         self.block_sync.peer_committee = self.follower.committee
         self.block_sync.set_continuous(self.index is None or self.has_epoch_ended, self.peers)
 
+    def update_trust(self, now: Instant) -> None:
+        """Find the first epoch whose snapshots can be believed, by its start and never by peers' claims (E13)."""
+        genesis, trusted = self.config.genesis, self.follower.trusted_change
+        starts = [(self.committee.epoch, self._start_time_ms)]
+        if trusted is not None:
+            starts.append((trusted.epoch + 1, trusted.commitment.time_ms))
+        oldest_ms = now.wall_ms - genesis.parameters.epoch_ms - get_trusting_period_ms(genesis)
+        self.state_sync.first_trusted_epoch = min((epoch for epoch, ms in starts if ms > oldest_ms), default=None)
+
     @property
     def snapshot_need(self) -> SnapshotNeed:
         """Whether the node should run state sync, and why (R2).
 
         A node never does so after an alarm. Neither does an executor, because validators' snapshots omit the state of
-        its external rollup (A9).
+        its external rollup (A9). It also needs a committee that it trusts (E13).
         """
+        if self.follower.is_before_trust or self.state_sync.first_trusted_epoch is None:
+            return SnapshotNeed.NONE
         need = self._compute_need()
         is_disabled = need is not SnapshotNeed.NONE and (self.config.external_rollups or self.alarm is not None)
         return SnapshotNeed.NONE if is_disabled else need
@@ -443,6 +460,10 @@ class Components:
         """The progress or last failure of state sync in readable form, if there is any."""
         if self.config.external_rollups and self.alarm is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
             return EXECUTOR_TOO_FAR_BEHIND
+        if self.follower.is_before_trust:
+            return f"fetching epoch changes up to sync.trust, now at epoch {self.follower.epoch}"
+        if self.state_sync.first_trusted_epoch is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
+            return TRUST_EXPIRED
         return self.state_sync.describe()
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:

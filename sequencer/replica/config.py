@@ -12,6 +12,7 @@ from sequencer.crypto.signatures import Verifier
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.interop.attester import ExecutorIdentity
+from sequencer.light.trust import TrustedEpoch
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.types.committee import Committee
 from sequencer.types.genesis import Genesis
@@ -42,6 +43,8 @@ class ReplicaConfig:
     executor: ExecutorIdentity | None = None
     """Set if this full node is an executor of an external rollup (A9)."""
     snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
+    trust: TrustedEpoch | None = field(default=None, kw_only=True)
+    """An epoch change that the operator vouches for (E13)."""
     local_retain_heights: int | None = None
     """The operator's choice of retention, which replaces the genesis parameter (L7)."""
     vms: Mapping[str, VMDefinition] = field(default_factory=lambda: BUILTIN_VMS)

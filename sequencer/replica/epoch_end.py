@@ -57,7 +57,9 @@ class EpochEnd:
 
     @property
     def awaited_epoch(self) -> Epoch | None:
-        """The epoch whose proof keeps a node that has executed the closing block from continuing, if any."""
+        """The epoch whose proof the node needs to leave a closed epoch or to reach its trusted one, if any."""
+        if self._follower.is_before_trust:
+            return self._follower.epoch
         if not self.is_closed or (self.change is not None and self._follower.epoch > self._committee.epoch):
             return None
         return min(self._follower.epoch, self._committee.epoch)

@@ -126,6 +126,7 @@ class StepLoop:
         self._update_peer_heights()
         self._update_blocked_since(now)
         components, delivered = self._components, self._components.pipeline.delivered.height
+        components.update_trust(now)
         self._snapshot_need = components.snapshot_need
         effects.extend(components.state_sync.poll(delivered, self._snapshot_need, now))
         if self._may_sync_blocks:
@@ -138,6 +139,8 @@ class StepLoop:
     def _may_sync_blocks(self) -> bool:
         """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
         components = self._components
+        if components.follower.is_before_trust:
+            return False
         return not (components.pipeline.delivered.is_closing or components.state_sync.is_busy(self._snapshot_need))
 
     def _update_peer_heights(self) -> None:

@@ -6,14 +6,19 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+import anyio
+
 from sequencer.api import methods
+from sequencer.api.results import EpochChangeInfo
 from sequencer.codec import U64_MAX, decode
 from sequencer.errors import UnknownEpochError, VerificationError
 from sequencer.light.client import LightClient
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.transport import Backoff, RpcCaller
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.primitives import Epoch
 
+MAX_RETRIES = 5
 _T = TypeVar("_T")
 
 
@@ -26,12 +31,25 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
     """Apply proofs until the committee of `epoch` is known or the node has no more. Raises like `LightClient.apply`."""
     while light.is_behind(epoch):
         first, trust = light.next_epoch, light.trust
-        for info in await node.request(methods.GET_EPOCH_CHANGES, methods.EpochChangesParams(first)):
+        for info in await _fetch_page(node, first):
             light.apply(decode(info.bytes, EpochChange, "epoch_change"), get_time_ms())
         if light.trust is not None:
             raise VerificationError(f"trust: the node has no proof that epoch {first} has ended", check="trust.missing")
         if trust is None and light.next_epoch == first:
             return
+
+
+async def _fetch_page(node: RpcCaller, first: Epoch) -> list[EpochChangeInfo]:
+    """Fetch proofs. A long history exceeds the node's rate limit, so a refused request is retried."""
+    params, backoff = methods.EpochChangesParams(first), Backoff()
+    for _ in range(MAX_RETRIES):
+        try:
+            return await node.request(methods.GET_EPOCH_CHANGES, params)
+        except ResponseError as error:
+            if not error.is_retryable:
+                raise
+            await anyio.sleep(backoff.next_delay(error.retry_after_ms))
+    return await node.request(methods.GET_EPOCH_CHANGES, params)
 
 
 async def verify_with_sync(light: LightClient, node: RpcCaller, verify: Callable[[], _T]) -> _T:

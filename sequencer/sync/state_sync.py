@@ -23,7 +23,7 @@ from sequencer.sync.snapshot_download import SnapshotDownload
 from sequencer.types.committee import Committee, CommitteeSource
 from sequencer.types.effects import BanPeer, OutputQueue, Send
 from sequencer.types.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
-from sequencer.types.primitives import Digest, Height, Instant, ValidatorId
+from sequencer.types.primitives import Digest, Epoch, Height, Instant, ValidatorId
 from sequencer.types.snapshot import SnapshotManifest
 
 CONNECT_WAIT_MS = 1_000
@@ -132,6 +132,8 @@ class StateSync:
         self.committee = committee
         """The newest known committee, by whose powers offers are ranked."""
         self._committees = committees
+        self.first_trusted_epoch: Epoch | None = 0
+        """Offers of earlier epochs are ignored, and so are all if it is None (E13)."""
         self._verifier = verifier
         self._retain_heights = retain_heights
         self._others_count = committee.size - (own_index is not None)
@@ -216,6 +218,9 @@ class StateSync:
 
     def _verify_offer(self, peer: ValidatorId, manifest: SnapshotManifest, now: Instant) -> None:
         state, epoch = self._peers[peer], manifest.header.epoch
+        if self.first_trusted_epoch is None or epoch < self.first_trusted_epoch:
+            state.has_responded, state.unverified = True, None
+            return
         try:
             committee = self.committee if self._committees is None else self._committees.get_committee(epoch)
         except UnknownEpochError:

@@ -1,6 +1,6 @@
 """Proof files and data proofs (objects.md, "Proof files" and "Data proofs").
 
-Each `verify` method raises `InvalidError` unless the proof is valid. The fields of a valid proof are the proven facts.
+`verify_file` raises `InvalidError` unless the proof is valid. The fields of a valid proof are the proven facts.
 """
 
 from dataclasses import dataclass
@@ -10,6 +10,7 @@ from typing import Annotated, Any, ClassVar, TypeAlias
 from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, require
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.item_checks import RejectedError, check_certificate
+from sequencer_spec.light_client import LightClient
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.signatures import decode_signers
 from sequencer_spec.state_tree import TreeProof
@@ -35,11 +36,13 @@ MAX_PROOF_FILE_BYTES = 4 << 20
 KINDS_WITH_LEGS = (1, 5, 7)
 
 
-def verify_file(data: bytes, layout: Any, genesis: Genesis) -> Any:
-    """Decode a file of the given class, verify it and return it."""
+def verify_file(data: bytes, layout: Any, genesis: Genesis, light: LightClient | None = None) -> Any:
+    """Decode a file of the given class, verify it and return it. `light` knows the committees after epoch 1."""
     require(len(data) <= MAX_PROOF_FILE_BYTES, "the file is too large")
     proof = decode(data, layout)
     proof.verify(genesis)
+    if hasattr(proof, "chain"):
+        proof.chain.authenticate(light or LightClient(genesis))
     return proof
 
 
@@ -51,17 +54,24 @@ class CertifiedChain:
     certificate: CommitmentCertificate
 
     def verify(self, genesis: Genesis) -> Commitment:
-        """Return the first commitment."""
-        committee, certificate, last = genesis.committee, self.certificate, self.commitments[-1]
+        """Return the first commitment, after checking that the chain leads to the certificate's subject."""
+        certificate, last = self.certificate, self.commitments[-1]
         for each in self.commitments:
             require(each.chain_id == genesis.chain_id, "a commitment belongs to another network")
-            require((each.epoch, each.validators_hash) == (0, committee.digest), "a commitment names another committee")
         for parent, child in pairwise(self.commitments):
             require(child.height == parent.height + 1, "the heights are not consecutive")
             require(child.parent == parent.digest, "a commitment names another parent")
         require((certificate.height, certificate.digest) == (last.height, last.digest), "the last is not certified")
-        certificate.verify(genesis.chain_id, committee)
         return self.commitments[0]
+
+    def authenticate(self, light: LightClient) -> None:
+        """Check the certificate. Commitments of earlier epochs need only their hashes."""
+        committee = light.get_committee(self.certificate.epoch)
+        for each in self.commitments:
+            is_earlier = each.epoch < committee.epoch and each is not self.commitments[-1]
+            is_named = (each.epoch, each.validators_hash) == (committee.epoch, committee.digest)
+            require(is_earlier or is_named, "a commitment names another committee")
+        light.accept(self.certificate)
 
 
 @dataclass(frozen=True)

@@ -181,10 +181,10 @@ class NodeCluster:
 
 def find_equivocations(records: set[VoteRecord]) -> list[tuple[RecordKind, int]]:
     """Return the kind and number of each pair of conflicting vote records (X1-X6)."""
-    seen: dict[tuple[RecordKind, int], bytes] = {}
+    seen: dict[tuple[RecordKind, int, int], bytes] = {}
     found = []
     for record in sorted(records, key=lambda r: (r.kind, r.number, r.digest)):
-        if seen.setdefault((record.kind, record.number), record.digest) != record.digest:
+        if seen.setdefault((record.kind, record.epoch, record.number), record.digest) != record.digest:
             found.append((record.kind, record.number))
-    nullified = {number for kind, number in seen if kind is RecordKind.NULLIFY}
-    return found + [key for key in seen if key[0] is RecordKind.FINALIZE and key[1] in nullified]
+    nullified = {key[1:] for key in seen if key[0] is RecordKind.NULLIFY}
+    return found + [key[::2] for key in seen if key[0] is RecordKind.FINALIZE and key[1:] in nullified]

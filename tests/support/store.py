@@ -13,9 +13,11 @@ from sequencer.store.disk import Disk, Durability, sync_data
 from sequencer.store.node_store import NodeStore, StoreOptions, initialize_store
 from sequencer.store.segments import FrameLocation, get_segment_path
 from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.block import BlockHeader, FinalizedBlock, make_genesis_header
+from sequencer.types.block import FLAG_CLOSING, BlockHeader, FinalizedBlock, make_genesis_header
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.committee import Validator
 from sequencer.types.effects import SaveSnapshot
+from sequencer.types.epoch_change import EpochChange
 from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
@@ -37,9 +39,9 @@ def make_digest(name: int) -> Digest:
     return name.to_bytes(32, "big")
 
 
-def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, text: bytes = b"item") -> Batch:
+def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, text: bytes = b"item", epoch: int = 0) -> Batch:
     payload = encode_payload((text + bytes([lane]) + position.to_bytes(4, "big"),))
-    header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
+    header = BatchHeader(epoch, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
     return Batch(header, bytes(64), payload)
 
 
@@ -50,20 +52,24 @@ class ChainBuilder:
     header: BlockHeader = GENESIS
     blocks: list[FinalizedBlock] = field(default_factory=list)
 
-    def grow(self, count: int = 1, *, is_finalized: bool = True, payload: bytes = b"item") -> list[FinalizedBlock]:
+    def grow(
+        self, count: int = 1, *, is_finalized: bool = True, payload: bytes = b"item", is_closing: bool = False
+    ) -> list[FinalizedBlock]:
         """Add `count` blocks and return them."""
-        grown = [self._make_block(is_finalized, payload) for _ in range(count)]
+        grown = [self._make_block(is_finalized, payload, FLAG_CLOSING * is_closing) for _ in range(count)]
         self.blocks.extend(grown)
         return grown
 
-    def _make_block(self, is_finalized: bool, payload: bytes) -> FinalizedBlock:
-        parent, height = self.header, self.header.height + 1
-        batch = make_batch(0, height, parent.cut[0].digest, payload)
-        cut = (Tip(height, batch.digest), parent.cut[1])
+    def _make_block(self, is_finalized: bool, payload: bytes, flags: int) -> FinalizedBlock:
+        parent, height = self.header.get_base(LANES), self.header.height + 1
+        batch = make_batch(0, parent.cut[0].position + 1, parent.cut[0].digest, payload, parent.epoch)
+        cut = (Tip(batch.header.position, batch.digest), parent.cut[1])
         view = parent.view + 2
-        self.header = BlockHeader(0, view, height, parent.view, parent.digest, parent.time_ms + 1, 0, cut)
+        self.header = BlockHeader(
+            parent.epoch, view, height, parent.view, parent.digest, parent.time_ms + 1, flags, cut
+        )
         certificate = Certificate(
-            VoteKind.FINALIZE, 0, view, self.header.digest, encode_signers((0, 1)), (bytes(64),) * 2
+            VoteKind.FINALIZE, parent.epoch, view, self.header.digest, encode_signers((0, 1)), (bytes(64),) * 2
         )
         return FinalizedBlock(self.header, certificate if is_finalized else None, (batch,))
 
@@ -71,7 +77,7 @@ class ChainBuilder:
 def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
     header = block.header
     commitment = Commitment(
-        CHAIN_ID, 0, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
+        CHAIN_ID, header.epoch, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
     )
     outcomes = tuple(
         OutcomeLeaf(r.item_id, r.status, r.reason) for r in results if r.status in (Status.COMMIT, Status.ABORT)
@@ -91,8 +97,13 @@ def make_snapshot(block: FinalizedBlock, state: bytes = b"state") -> SaveSnapsho
     return SaveSnapshot(block.header, state, make_executed(block).commitment)
 
 
-def make_commitment_certificate(height: int) -> CommitmentCertificate:
-    return CommitmentCertificate(0, height, make_digest(height), encode_signers((0, 1)), (bytes(64),) * 2)
+def make_commitment_certificate(height: int, epoch: int = 0) -> CommitmentCertificate:
+    return CommitmentCertificate(epoch, height, make_digest(height), encode_signers((0, 1)), (bytes(64),) * 2)
+
+
+def make_epoch_change(block: FinalizedBlock) -> EpochChange:
+    certificate = make_commitment_certificate(block.header.height, block.header.epoch)
+    return EpochChange(make_executed(block).commitment, certificate, (Validator("v0", bytes(32), 1),))
 
 
 class FlakySync:

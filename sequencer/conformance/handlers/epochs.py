@@ -1,4 +1,4 @@
-"""The handlers for the epoch changes and base headers of specs/epochs.md."""
+"""The handlers for the epoch changes and base headers of specs/epochs.md, and for specs/light-client.md."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from sequencer.api.encoding import to_hex
 from sequencer.codec import decode, encode
 from sequencer.conformance.vectors import Json, from_hex
 from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import DecodeError, PeerError
+from sequencer.errors import DecodeError, PeerError, VerificationError
+from sequencer.light import LightClient, TrustedEpoch, TrustExpiredError, verify_receipt, verify_trusted
 from sequencer.light.follower import CommitteeFollower
 from sequencer.types.block import BlockHeader
 from sequencer.types.epoch_change import EpochChange
@@ -29,9 +30,24 @@ def _follow(given: Json) -> Json:
     }
 
 
+def _verify_with_light_client(given: Json) -> Json:
+    trust = given["trust"] and TrustedEpoch(given["trust"]["epoch"], from_hex(given["trust"]["digest"]))
+    light, now_ms = (
+        LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519, trust),
+        int(given["now_ms"]),
+    )
+    try:
+        for change in given["changes"]:
+            light.apply(decode(from_hex(change), EpochChange, "changes"), now_ms)
+        receipt = verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
+    except (DecodeError, VerificationError, TrustExpiredError):
+        return {"valid": False}
+    return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
+
+
 def _make_base(given: Json) -> Json:
     base = decode(from_hex(given["closing"]), BlockHeader, "closing").get_base(given["lanes"])
     return {"header": to_hex(encode(base)), "digest": to_hex(base.digest)}
 
 
-HANDLERS = {"epoch_change": _follow, "base_header": _make_base}
+HANDLERS = {"epoch_change": _follow, "light_client": _verify_with_light_client, "base_header": _make_base}

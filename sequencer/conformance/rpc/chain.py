@@ -23,13 +23,13 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     digests = {
         "chain_id": client.genesis.chain_id,
         "block_digest": decode(from_hex(block["header"]), BlockHeader).digest,
-        "validators_hash": client.genesis.committee.digest,
+        "validators_hash": client.get_committee(commitment.epoch).digest,
         "batch_root": compute_batch_root(leaves),
         "outcome_root": compute_root(outcomes),
     }
     for name, digest in digests.items():
         require_equal(f"{name} in the commitment of block {height}", to_hex(digest), to_hex(getattr(commitment, name)))
-    require_equal("epoch and height of a commitment", [0, height], [commitment.epoch, commitment.height])
+    require_equal("epoch and height of a commitment", [block["epoch"], height], [commitment.epoch, commitment.height])
     names = ("digest", "parent", "validators_hash", "batch_root", "pending_root", "outcome_root", "exec_root")
     fields = {name: to_hex(getattr(commitment, name)) for name in names}
     expected = {"height": height, "digest": to_hex(commitment.block_digest), "commitment": fields}
@@ -43,19 +43,22 @@ def _check_genesis(client: Client) -> None:
 
 
 def _check_members(client: Client) -> None:
-    genesis = client.genesis
-    total = sum(each.power for each in genesis.validators)
+    genesis, current = client.genesis, client.call("seq_validators")
+    committee = client.get_committee(current["epoch"])
+    total = committee.total_power
     expected = {
-        "epoch": 0,
+        "epoch": committee.epoch,
         "total_power": total,
         "quorum_power": total - (total - 1) // 3,
-        "validators_hash": to_hex(genesis.committee.digest),
+        "validators_hash": to_hex(committee.digest),
         "validators": [
             {"index": index, "name": each.name, "public_key": to_hex(each.public_key), "power": each.power}
-            for index, each in enumerate(genesis.validators)
+            for index, each in enumerate(committee.validators)
         ],
     }
-    require_fields("result of seq_validators", expected, client.call("seq_validators"))
+    require_fields("result of seq_validators", expected, current)
+    first = {"epoch": 0, "validators_hash": to_hex(genesis.committee.digest)}
+    require_fields("result of seq_validators for epoch 0", first, client.call("seq_validators", {"epoch": 0}))
     rollups = [{"id": each.id, "name": each.name, "vm": each.vm, "kind": each.kind.value} for each in genesis.rollups]
     require_fields("result of seq_rollups", rollups, client.call("seq_rollups"))
 
@@ -64,7 +67,7 @@ def _check_blocks(client: Client) -> None:
     start = client.wait_for_certificate(3)
     encoded = client.call("seq_getBlocks", {"from": start})["certificate"]
     certificate: CommitmentCertificate = decode(from_hex(encoded["bytes"]), CommitmentCertificate)
-    certificate.verify(client.genesis.chain_id, client.genesis.committee)
+    client.sync_epochs().accept(certificate)
     fields = {"height": certificate.height, "digest": to_hex(certificate.digest), "signers": list(certificate.signers)}
     require_fields("certificate", fields, encoded)
     require_equal("coverage of the certified height by the certificate", True, certificate.height >= start)
@@ -90,7 +93,9 @@ def _check_future(client: Client) -> None:
 CHECKS = (
     RpcCheck("The chain id is the hash of a valid genesis", "rpc#seq_genesis", _check_genesis),
     RpcCheck(
-        "The validators and rollups are those of the genesis", "rpc#seq_validators rpc#seq_rollups", _check_members
+        "The validators and rollups follow from the genesis",
+        "rpc#seq_validators rpc#seq_getepochchanges rpc#seq_rollups",
+        _check_members,
     ),
     RpcCheck(
         "The latest commitments are linked and certified by a quorum",

@@ -15,7 +15,10 @@ from sequencer.conformance.vectors import Json
 from sequencer.errors import LocalError
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import from_hex, to_hex
+from sequencer_spec.light_client import LightClient
 from sequencer_spec.proofs import Receipt, StateProof, verify_file
+from sequencer_spec.types.committee import Committee
+from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Genesis, Rollup
 
 MAX_RESPONSE_BYTES = 64 << 20
@@ -112,6 +115,25 @@ class Client:
         genesis: Genesis = decode(from_hex(self.call("seq_genesis")["genesis"]), Genesis)
         return genesis
 
+    @cached_property
+    def _light(self) -> LightClient:
+        return LightClient(self.genesis)
+
+    def sync_epochs(self) -> LightClient:
+        """Return a light client that has verified all the node's epoch changes, however old they are."""
+        while page := self.call("seq_getEpochChanges", {"from": self._light.epoch}):
+            for entry in page:
+                change: EpochChange = decode(from_hex(entry["bytes"]), EpochChange)
+                self._light.apply(change)
+                closing = change.commitment
+                fields = {"epoch": closing.epoch, "height": closing.height, "digest": to_hex(closing.digest)}
+                require_fields("entry of seq_getEpochChanges", fields, entry)
+        return self._light
+
+    def get_committee(self, epoch: int) -> Committee:
+        """Return the proven committee of an epoch that has begun."""
+        return (self._light if epoch <= self._light.epoch else self.sync_epochs()).get_committee(epoch)
+
     def read_dev_accounts(self) -> Json:
         """Return the funded accounts, or raise `CaseSkipped` if the node has none."""
         response = self.request("dev_accounts", None)
@@ -136,7 +158,7 @@ class Client:
     def read_proven(self, namespace: int, key: str, height: int, query: Json) -> int | bytes | None:
         """Return the value of a key at a height, as proven by the answer to a `seq_getProof` query."""
         result = self.call("seq_getProof", query | {"height": height})
-        proof: StateProof = verify_file(from_hex(result["proof"]), StateProof, self.genesis)
+        proof: StateProof = verify_file(from_hex(result["proof"]), StateProof, self.genesis, self.sync_epochs())
         proven = proof.key_proof
         subject = [proof.chain.commitments[0].height, proven.namespace, proven.key]
         require_equal("height, namespace and key in the proof", [height, namespace, key], subject)
@@ -157,7 +179,7 @@ class Client:
             lambda: self.call("seq_getTransactionReceipt", {"id": item_id}),
             lambda receipt: receipt["is_final"],
         )
-        proof: Receipt = verify_file(from_hex(receipt["proof"]), Receipt, self.genesis)
+        proof: Receipt = verify_file(from_hex(receipt["proof"]), Receipt, self.genesis, self.sync_epochs())
         outcome = proof.outcome
         expected = {
             "id": to_hex(item_id),

@@ -16,6 +16,10 @@ from typing import NamedTuple
 
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import StoreError
+from sequencer.light import LightClient
+from sequencer.store.disk import Disk, Durability
+from sequencer.store.epoch_changes import EpochChangeStore
+from sequencer.store.node_store import EPOCH_DIRECTORY
 from sequencer.store.vote_log import read_records
 from sequencer.types.genesis import Genesis
 from sequencer.types.recovery import RecordKind
@@ -30,20 +34,23 @@ class SignedRecord(NamedTuple):
     number: int
     """The view, lane position or height, depending on `kind`."""
     digest: bytes
+    epoch: int = 0
 
 
 def find_equivocations(records: Iterable[SignedRecord]) -> list[tuple[str, RecordKind, int]]:
     """Return the validator, kind and number of each conflict.
 
-    A conflict is two digests for the same kind and number, or a finalize and a nullify vote in the same view.
+    A conflict is two digests for the same kind and number, or a finalize and a nullify vote in the same view, within
+    one epoch.
     """
-    digests: dict[tuple[str, RecordKind, int], set[bytes]] = {}
-    for validator, kind, number, digest in records:
-        digests.setdefault((validator, kind, number), set()).add(digest)
+    digests: dict[tuple[str, RecordKind, int, int], set[bytes]] = {}
+    for validator, kind, number, digest, epoch in records:
+        digests.setdefault((validator, kind, number, epoch), set()).add(digest)
     return sorted(
         (validator, kind, number)
-        for (validator, kind, number), signed in digests.items()
-        if len(signed) > 1 or (kind is RecordKind.FINALIZE and (validator, RecordKind.NULLIFY, number) in digests)
+        for (validator, kind, number, epoch), signed in digests.items()
+        if len(signed) > 1
+        or (kind is RecordKind.FINALIZE and (validator, RecordKind.NULLIFY, number, epoch) in digests)
     )
 
 
@@ -51,7 +58,7 @@ class VoteAudit:
     """Accumulates records across restarts. Read the vote logs regularly, because nodes delete old segments."""
 
     def __init__(self, genesis: Genesis) -> None:
-        self._genesis = genesis
+        self._light = LightClient(genesis, verify_ed25519, is_expiring=False)
         self.logged: set[SignedRecord] = set()
         self.received: dict[SignedRecord, bytes] = {}
         """The records that peers received, with their unverified signatures."""
@@ -63,12 +70,17 @@ class VoteAudit:
             self._read_segments(validator, home)
 
     def read_wire_log(self, home: Path) -> None:
+        changes = EpochChangeStore(home / EPOCH_DIRECTORY, Disk(Durability.OS))
+        while (change := changes.get(self._light.next_epoch)) is not None:
+            self._light.apply(change, 0)
         for path in sorted(home.glob("wire.jsonl*")):
             lines = path.read_text().split("\n")[:-1]  # The last may be incomplete.
             for entry in map(json.loads, lines):
-                validator = self._genesis.validators[entry["signer"]].name
+                if self._light.is_behind(epoch := entry["epoch"]):
+                    continue  # The message arrived before the node knew its epoch's committee.
+                validator = self._light.get_committee(epoch).validators[entry["signer"]].name
                 kind, digest = RecordKind[entry["kind"]], bytes.fromhex(entry["digest"])
-                self.received[SignedRecord(validator, kind, entry["number"], digest)] = bytes.fromhex(
+                self.received[SignedRecord(validator, kind, entry["number"], digest, epoch)] = bytes.fromhex(
                     entry["signature"]
                 )
 
@@ -83,11 +95,12 @@ class VoteAudit:
     def _read_segments(self, validator: str, home: Path) -> None:
         for path in sorted((home / "votes").glob("*.log")):
             for record in read_records(path)[1]:
-                self.logged.add(SignedRecord(validator, record.kind, record.number, record.digest))
+                self.logged.add(SignedRecord(validator, record.kind, record.number, record.digest, record.epoch))
 
     def _verify(self, record: SignedRecord, signature: bytes) -> bool:
-        genesis, epoch = self._genesis, self._genesis.header.epoch
-        index = genesis.get_committee(epoch).get_index(record.validator)
+        genesis, epoch, committee = self._light.genesis, record.epoch, self._light.get_committee(record.epoch)
         kind = SignatureKind.BATCH_HEADER if record.kind is RecordKind.OWN_BATCH else SignatureKind(record.kind)
         message = compute_signing_bytes(genesis.chain_id, epoch, kind, record.number, record.digest)
-        return verify_ed25519(genesis.validators[index].public_key, message, signature)
+        return verify_ed25519(
+            committee.validators[committee.get_index(record.validator)].public_key, message, signature
+        )

@@ -33,15 +33,15 @@ def _make_validator(number: int, power: int = 1) -> Validator:
     return Validator(name, get_key(name), power, number, fill(number), get_address(_get_l1_key(name)))
 
 
-class _Network:
+class Network:
     """Three epochs, of which the last has other members, another order and unequal powers."""
 
-    def __init__(self, l1: L1Config | None) -> None:
+    def __init__(self, l1: L1Config | None, time_ms: int = samples.GENESIS.time_ms) -> None:
         validators = [
             replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.GENESIS.validators
         ]
         self.genesis: Genesis = replace(
-            samples.GENESIS, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
+            samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
         )
         first = self.genesis.committee.validators
         later = (_make_validator(4, 3), _make_validator(5), first[2], _make_validator(6), _make_validator(7))
@@ -58,12 +58,17 @@ class _Network:
         fields = (chain_id, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
         roots = (fill(3), fill(4), fill(5), fill(6))
         commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
-        message = compute_signing_bytes(chain_id, epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest)
-        signatures = tuple(sign(get_seed((keys or committee).validators[each].name), message) for each in signers)
-        subject = (epoch, commitment.height, commitment.digest)
-        certificate = CommitmentCertificate(*subject, encode_signers(signers), signatures)
+        certificate = self.certify(commitment, epoch, signers, keys or committee)
         change = EpochChange(commitment, certificate, following.validators)
         return change if self.genesis.l1 is None else self.sign_for_l1(change, signers)
+
+    def certify(
+        self, commitment: Commitment, epoch: int, signers: Sequence[int], keys: Committee
+    ) -> CommitmentCertificate:
+        subject = (commitment.height, commitment.digest)
+        message = compute_signing_bytes(self.genesis.chain_id, epoch, SignatureKind.COMMITMENT, *subject)
+        signatures = tuple(sign(get_seed(keys.validators[each].name), message) for each in signers)
+        return CommitmentCertificate(epoch, *subject, encode_signers(signers), signatures)
 
     def sign_for_l1(self, change: EpochChange, signers: Sequence[int] = (0, 1, 3), l1: L1Config = L1) -> EpochChange:
         """Return the change with a new L1 certificate."""
@@ -87,7 +92,7 @@ def _follow(given: Json) -> Json:
 
 
 def _list_changes() -> list[Case]:
-    n = _Network(None)
+    n = Network(None)
     first, second = n.end(0), n.end(1)
 
     def certificate(**changes: Any) -> Json:
@@ -129,7 +134,7 @@ def _list_changes() -> list[Case]:
 
 
 def _list_l1_changes() -> list[Case]:
-    n = _Network(L1)
+    n = Network(L1)
     first = n.end(0)
     original = first.l1_certificate
     assert original is not None

@@ -131,7 +131,8 @@ def _prove_misplaced(kind: int, envelope_namespace: int, leg_namespace: int) -> 
     return InclusionProof(chain, kind, fill(1), _locate(envelope_namespace, envelope, leaves), legs)
 
 
-def _prove_outcome(index: int, decided_after: int = 0) -> Receipt:
+def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
+    """Return a valid receipt for one of `ITEMS`."""
     outcomes, proof = [TIMEOUT] if decided_after else COMMITS, _prove_inclusion(index)
     (outcome,) = (each for each in outcomes if each.bundle_id == IDS[index])
     chain = _certify(_extend([FIRST], decided_after, outcome_root=_compute_root(outcomes)))
@@ -141,7 +142,7 @@ def _prove_outcome(index: int, decided_after: int = 0) -> Receipt:
 
 
 def _list_receipts() -> tuple[Rows, Rows]:
-    good, late = _prove_outcome(SWAP), _prove_outcome(TIMED_OUT, 6)
+    good, late = prove_outcome(SWAP), prove_outcome(TIMED_OUT, 6)
     other_network = replace(GENESIS, name="other")
 
     def chain(commitments: list[Commitment], **options: Any) -> Receipt:
@@ -152,9 +153,9 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt of a bundle that timed out six heights later", "3 4 14", late),
         ("A receipt that a later height's certificate covers", "3 4 5", chain(_extend([FIRST], 2))),
         ("A receipt that all validators signed", "6 7", chain([FIRST], signers=range(4))),
-        ("A receipt of a system item without legs", "10", _prove_outcome(SYSTEM)),
-        ("A receipt of a delivery with two legs", "9 11", _prove_outcome(DELIVERY)),
-        ("A receipt of an Ethereum bundle", "9 11", _prove_outcome(EVM_BUNDLE)),
+        ("A receipt of a system item without legs", "10", prove_outcome(SYSTEM)),
+        ("A receipt of a delivery with two legs", "9 11", prove_outcome(DELIVERY)),
+        ("A receipt of an Ethereum bundle", "9 11", prove_outcome(EVM_BUNDLE)),
     ], [
         ("A receipt with a trailing byte", "1", encode(good) + b"\0"),
         ("A receipt with a longer array header than necessary", "1", b"\xdc\0\x08" + encode(good)[1:]),
@@ -179,7 +180,7 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt that omits all legs", "9 12", replace(good, legs=())),
         ("A receipt that passes a bundle off as a system item", "8 12", replace(good, kind=6, legs=())),
         ("A receipt with another item's position", "12", replace(good, envelope=late.envelope, legs=late.legs)),
-        ("A receipt of a decision after 257 heights", "13", _prove_outcome(TIMED_OUT, 257)),
+        ("A receipt of a decision after 257 heights", "13", prove_outcome(TIMED_OUT, 257)),
         ("An abort that is changed to a commit", "14", replace(late, outcome=OutcomeLeaf(IDS[1], Status.COMMIT, ""))),
         ("An abort with another reason", "14", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED"))),
         ("A receipt that claims an earlier decision", "14", replace(late, decided_after=5)),

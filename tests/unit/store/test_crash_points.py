@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +27,8 @@ from sequencer.store.vote_log import VIEW_KINDS
 from sequencer.types.effects import (
     PersistBatch,
     PersistBlock,
+    PersistEpoch,
+    PersistEpochChange,
     PersistVote,
     SaveSnapshot,
     StoreCommitmentCertificate,
@@ -35,6 +39,7 @@ from tests.support.store import (
     ChainBuilder,
     make_batch,
     make_commitment_certificate,
+    make_epoch_change,
     make_executed,
     make_home,
     make_snapshot,
@@ -202,3 +207,33 @@ def test_checker_detects_lost_votes_and_blocks() -> None:
     performed = [effect for group in make_workload(chain) if not isinstance(group, SaveSnapshot) for effect in group]
     empty = RecoveredState(None, None, (), None, None, (), (), None, None, (), ())
     assert [type(effect) for effect in find_lost(performed, empty)] == [PersistVote, PersistBlock, PersistVote]
+
+
+def test_E5_crash_at_any_step_of_an_epoch_change_leaves_either_the_old_votes_or_the_proof(
+    injector: CrashInjector,
+) -> None:
+    (block,) = ChainBuilder().grow(is_closing=True)
+    change, unordered = make_epoch_change(block), make_batch(1, 1)
+    old, new = make_vote(RecordKind.COMMITMENT, 1), VoteRecord(RecordKind.NOTARIZE, 1, 1, bytes(32))
+    group: list[StoreEffect] = [PersistBlock(block), PersistEpochChange(change), PersistEpoch(1), PersistVote(new)]
+    seen: set[tuple[VoteRecord, ...]] = set()
+    for delay in count(1):
+        shutil.rmtree(injector.home)
+        with closing(open_store_unsynced(make_home(injector.home.parent))) as store:
+            store.perform([PersistBatch(unordered), PersistVote(old)])
+            injector.crash_step = injector.steps + delay
+            with pytest.raises(Killed):
+                store.perform(group)
+            injector.crash_step = 0
+        with closing(open_store_unsynced(injector.copy)) as store:
+            recovery = store.load()
+            assert (recovery.observer_reason, recovery.batches) == (None, (unordered,))
+            if recovery.vote_log_epoch == 1:
+                assert (list(recovery.blocks), recovery.epoch_changes) == ([block], (change,))
+            else:
+                assert recovery.votes == (old,)
+        seen.add(recovery.votes)
+        shutil.rmtree(injector.copy)
+        if recovery.votes == (new,):
+            break
+    assert seen == {(old,), (), (new,)}

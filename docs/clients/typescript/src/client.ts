@@ -4,9 +4,11 @@ import { buildBundle, type BundleRequest } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { bytes } from "./codec.js";
 import { DroppedError, ensure, NotFinalError, RpcError, SimulationError, TransportError } from "./errors.js";
+import { UnknownEpochError } from "./errors.js";
 import { getEvmRollup, type EvmBundle, type EvmLeg } from "./evm.js";
 import { decodeGenesis, type Genesis } from "./genesis.js";
 import type { SignedBundle } from "./item.js";
+import { LightClient, type LightClientOptions } from "./light.js";
 import { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
 
 const UNAVAILABLE = -32002;
@@ -15,6 +17,7 @@ const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
 const REQUEST_TIMEOUT_MS = 15_000;
 const POLL_INTERVAL_MS = 100;
 const MAX_BACKOFF_MS = 2000;
+const MAX_STATE_AGE_MS = 120_000;
 const EVM_VALID_SECONDS = 120n;
 
 type Optional<T, Keys extends keyof T> = Omit<T, Keys> & Partial<Pick<T, Keys>>;
@@ -61,21 +64,47 @@ function suggestedDelayMs(error: unknown): number {
 }
 
 export class Client {
-  /** `url` is the node's root, such as `http://127.0.0.1:8600`. Every proof is verified against `genesis`. */
+  /** Knows the committees against which proofs are verified. */
+  readonly light: LightClient;
+
+  /** `url` is the node's root, such as `http://127.0.0.1:8600`. */
   constructor(
     readonly url: string,
     readonly genesis: Genesis,
-  ) {}
+    options: LightClientOptions = {},
+  ) {
+    this.light = new LightClient(genesis, options);
+  }
 
-  /** Fetches the genesis from the node. Without a `chainId` from a trusted source, the node could supply a false one. */
-  static async connect(url: string, { chainId }: { chainId?: Hex } = {}): Promise<Client> {
+  /** Fetches the genesis from the node. Without a `chainId` or `trust`, this trusts the node's genesis and history. */
+  static async connect(url: string, { chainId, trust }: { chainId?: Hex; trust?: string } = {}): Promise<Client> {
     const result = await post<{ genesis: Hex }>(url, "seq_genesis", {});
     const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
     ensure(
       genesis.chainId === (chainId?.toLowerCase() ?? genesis.chainId),
       `the node is on the network ${genesis.chainId}`,
     );
-    return new Client(url, genesis);
+    return new Client(url, genesis, { trust, isExpiring: (chainId ?? trust) !== undefined });
+  }
+
+  /** Follows the committee changes that the node knows. */
+  async syncEpochs(): Promise<void> {
+    let from;
+    do {
+      from = this.light.nextEpoch;
+      const page = await this.request<{ bytes: Hex }[]>("seq_getEpochChanges", { from: Number(from) });
+      for (const entry of page) this.light.apply(parseBytes(entry.bytes, "change"));
+    } while (this.light.nextEpoch > from);
+  }
+
+  async #verify<T>(verify: () => T): Promise<T> {
+    try {
+      return verify();
+    } catch (error) {
+      if (!(error instanceof UnknownEpochError)) throw error;
+    }
+    await this.syncEpochs();
+    return verify();
   }
 
   /** Calls any method and returns its unverified result. Throws an RpcError or a TransportError. */
@@ -144,10 +173,12 @@ export class Client {
    *
    * @throws RpcError if the node rejects the bundle. `data.reason` is a code from specs/objects.md.
    * @throws DroppedError if the node reports it as replaced, expired, evicted or inadmissible.
+   * @throws TrustExpiredError if the client needs a newer starting point.
    * @throws NotFinalError after `timeoutMs`. The bundle may still commit.
    * @throws VerificationError or MalformedError if the node's proof is false.
    */
   async sendAndWait(bundle: SignedBundle, { timeoutMs = 60_000 } = {}): Promise<Receipt> {
+    this.light.checkTrust();
     const deadline = performance.now() + timeoutMs;
     const remainingMs = () => Math.max(0, Math.ceil(deadline - performance.now()));
     const call = <T>(method: string, params: object) =>
@@ -167,7 +198,7 @@ export class Client {
         }
         // A node also rejects a bundle that it has already executed, so only the status tells whether a rejection is final.
         const { status, reason, proof } = await call<StatusReport>("seq_getTransactionReceipt", { id: bundle.id });
-        if (proof) return verifyReceipt(this.genesis, parseBytes(proof, "proof"), bundle);
+        if (proof) return await this.#verify(() => verifyReceipt(this.light, parseBytes(proof, "proof"), bundle));
         const isDropped = DROPPED_STATUSES.includes(status);
         needsSending = isDropped || status === "unknown";
         if (needsSending && sendError) throw sendError;
@@ -185,11 +216,13 @@ export class Client {
     throw new NotFinalError(bundle.id, { cause: lastError });
   }
 
-  /** Returns the verified value of a state key. Without a height, check that the result's `height` is recent enough. */
+  /** Returns the verified value of a state key. Without a height, it is at most two minutes old. */
   async getState(query: StateQuery): Promise<ProvenState> {
     const { rollup, key } = query;
     const height = query.height === undefined ? undefined : Number(query.height);
     const { proof } = await this.request<{ proof: Hex }>("seq_getProof", { kind: "state", rollup, key, height });
-    return verifyState(this.genesis, parseBytes(proof, "proof"), query);
+    const state = await this.#verify(() => verifyState(this.light, parseBytes(proof, "proof"), query));
+    if (height === undefined) this.light.checkCurrent(state.timeMs, MAX_STATE_AGE_MS);
+    return state;
   }
 }

@@ -16,6 +16,22 @@ export class VerificationError extends Error {
   override name = "VerificationError";
 }
 
+/** The light client needs further epoch changes, or the epoch precedes its starting point. */
+export class UnknownEpochError extends VerificationError {
+  override name = "UnknownEpochError";
+  constructor(readonly epoch: bigint) {
+    super(`the committee of epoch ${epoch} is not known`);
+  }
+}
+
+/** The newest known committee may have withdrawn its stake, so its signatures prove nothing. */
+export class TrustExpiredError extends Error {
+  override name = "TrustExpiredError";
+  constructor(epoch: bigint) {
+    super(`trust in epoch ${epoch} has expired; pass a recent \`trust\`, as \`sequencer light\` prints it`);
+  }
+}
+
 /** A node answered with an error. specs/rpc.md lists the codes and their `data`. */
 export class RpcError extends Error {
   override name = "RpcError";

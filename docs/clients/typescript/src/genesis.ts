@@ -1,4 +1,4 @@
-/** The genesis, which is all that a client has to trust (specs/objects.md, "Genesis"). */
+/** The genesis, from which a client's trust starts (specs/objects.md, "Genesis"). */
 import { size, type Hex } from "viem";
 import * as c from "./codec.js";
 import { hash, isPrimeOrderKey, SIGNATURE_SCHEME } from "./crypto.js";
@@ -34,6 +34,14 @@ export const committeeMember = c.struct({
   address: c.text(260),
 });
 
+export type Member = c.Decoded<typeof committeeMember>;
+
+const committee = c.struct({ epoch: c.u64, members: c.list(committeeMember) });
+
+/** Returns the validators hash of an epoch. */
+export const hashCommittee = (epoch: bigint, members: Member[]) =>
+  hash("VALIDATORS", c.serialize(committee, { epoch, members }));
+
 const rollup = c.struct({
   id: c.uint(0xffff_ffff, 1),
   name: c.refine(label, (name) => name !== SYSTEM, `other than "${SYSTEM}"`),
@@ -64,8 +72,8 @@ export type Rollup = c.Decoded<typeof rollup>;
 export type Genesis = c.Decoded<typeof genesis> & {
   chainId: Hex;
   validatorsHash: Hex;
-  /** The least voting power of a quorum (G1). */
-  quorumPower: bigint;
+  /** The committee of epochs 0 and 1. */
+  members: Member[];
   /** The shortest timeout, in blocks, of a bundle that touches an external rollup (A21). */
   minDecideWithin: number;
 };
@@ -113,7 +121,6 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "given distinct L1 addresses of 20 bytes",
   );
 
-  const committee = c.struct({ epoch: c.u64, members: c.list(committeeMember) });
   const members = validators.map((each, id) => ({ ...each, id, account: each.account ?? each.publicKey, address: "" }));
   const powers = validators.map(({ power }) => power);
   const totalPower = powers.reduce((sum, power) => sum + power);
@@ -122,8 +129,8 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   return {
     ...fields,
     chainId,
-    validatorsHash: hash("VALIDATORS", c.serialize(committee, { epoch: 0n, members })),
-    quorumPower: totalPower - faultyPower,
+    validatorsHash: hashCommittee(0n, members),
+    members,
     minDecideWithin: Math.min(longestFaultyRun(hash("EPOCH_SEED", chainId, 0n), powers, faultyPower) + 5, 256),
   };
 }

@@ -1,44 +1,14 @@
-/** Verifies receipts and state proofs offline, against the genesis alone (specs/objects.md, "Proof files"). */
-import { hexToBytes, type Hex } from "viem";
+/** Verifies receipts and state proofs offline (specs/objects.md, "Proof files"). */
+import { type Hex } from "viem";
 import * as c from "./codec.js";
-import { hash, protocolSigningBytes, verifySignature } from "./crypto.js";
 import { ensure } from "./errors.js";
 import { getNamespace, type Genesis } from "./genesis.js";
 import { ItemKind, type ItemIdentity } from "./item.js";
+import { commitment, commitmentCertificate, hashCommitment, LightClient, type Commitment } from "./light.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "./merkle.js";
 
 const MAX_PROOF_FILE_BYTES = 4 * 1024 * 1024;
-const COMMITMENT_SIGNATURE = 6;
 const KINDS_WITH_LEGS: number[] = [ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE];
-
-export const commitment = c.struct({
-  chainId: c.digest,
-  epoch: c.u64,
-  height: c.u64,
-  blockDigest: c.digest,
-  timeMs: c.u64,
-  parent: c.digest,
-  validatorsHash: c.digest,
-  batchRoot: c.digest,
-  pendingRoot: c.digest,
-  outcomeRoot: c.digest,
-  execRoot: c.digest,
-  nextValidatorsHash: c.digest,
-  claimsRoot: c.digest,
-});
-type Commitment = c.Decoded<typeof commitment>;
-
-export const commitmentCertificate = c.struct({
-  epoch: c.u64,
-  height: c.u64,
-  digest: c.digest,
-  signerBitmap: c.refine(
-    c.bytes(0, 16),
-    (bitmap) => !bitmap.endsWith("00"),
-    "a bitmap that does not end with a zero byte",
-  ),
-  signatures: c.list(c.signature, 128),
-});
 
 const chain = c.struct({ commitments: c.list(commitment, 4096, 1), certificate: commitmentCertificate });
 const position = c.struct({ namespace: c.u32, leafPath: merklePath, entryPath: merklePath });
@@ -96,9 +66,11 @@ export interface Receipt {
   index: number;
   decidedHeight: bigint;
   certifiedHeight: bigint;
+  /** The epoch whose committee signed. */
+  epoch: bigint;
   /** Each leg's rollup id, digest and index among that rollup's legs in the block. */
   legs: { rollup: number; digest: Hex; position: number }[];
-  /** The proof file, which anyone who has the genesis can verify. */
+  /** The proof file, which any light client of the network can verify. */
   proof: Uint8Array;
 }
 
@@ -109,6 +81,8 @@ export interface ProvenState {
   /** Null if the key is absent. */
   value: c.StateValue | null;
   height: bigint;
+  /** The time of the block at `height`. */
+  timeMs: bigint;
   resolvedHeight: bigint;
   certifiedHeight: bigint;
   proof: Uint8Array;
@@ -119,40 +93,24 @@ function decodeFile<T>(codec: c.Codec<T>, proof: Uint8Array): T {
   return c.deserialize(codec, proof, "proof");
 }
 
-/** Returns the indices of the signers. Throws a VerificationError unless a quorum of the genesis validators signed. */
-export function verifyCertificate(genesis: Genesis, certificate: c.Decoded<typeof commitmentCertificate>): number[] {
-  const { epoch, height, digest, signatures } = certificate;
-  ensure(epoch === 0n, "the certificate is from another epoch");
-  const bitmap = hexToBytes(certificate.signerBitmap);
-  const indices = [...Array(8 * bitmap.length).keys()].filter((i) => (bitmap[i >> 3]! >> (i & 7)) & 1);
-  const signers = indices.flatMap((i) => genesis.validators[i] ?? []);
-  ensure(signers.length === indices.length, "the certificate names an unknown signer");
-  ensure(signers.length === signatures.length, "the certificate does not have one signature per signer");
-  ensure(signers.reduce((sum, { power }) => sum + power, 0n) >= genesis.quorumPower, "the signers are not a quorum");
-  const message = protocolSigningBytes(genesis.chainId, epoch, COMMITMENT_SIGNATURE, height, digest);
-  signers.forEach(({ name, publicKey }, i) => {
-    ensure(verifySignature(publicKey, message, signatures[i]!), `the signature of ${name} is invalid`);
-  });
-  return indices;
-}
-
 /** Verifies a chain of commitments and returns the first. */
-function verifyChain(genesis: Genesis, { commitments, certificate }: c.Decoded<typeof chain>): Commitment {
-  // Walking back from the certificate checks its link to the last commitment like any other.
-  let { height, digest } = certificate;
-  for (const entry of [...commitments].reverse()) {
-    ensure(entry.chainId === genesis.chainId, "the proof is from another network");
-    ensure(
-      entry.epoch === 0n && entry.validatorsHash === genesis.validatorsHash,
-      "the proof is from another committee",
-    );
-    const isLinked = entry.height === height && hash("COMMITMENT", c.serialize(commitment, entry)) === digest;
+function verifyChain(light: LightClient, { commitments, certificate }: c.Decoded<typeof chain>): Commitment {
+  const last = commitments.at(-1)!;
+  commitments.slice(0, -1).forEach((entry, i) => {
+    const child = commitments[i + 1]!;
+    ensure(entry.chainId === light.genesis.chainId, "the proof is from another network");
+    const isNamed = entry.epoch === last.epoch && entry.validatorsHash === last.validatorsHash;
+    ensure(isNamed || entry.epoch < last.epoch, "the proof is from another committee");
+    const isLinked = child.height === entry.height + 1n && child.parent === hashCommitment(entry);
     ensure(isLinked, "the commitments do not lead to the certificate");
-    [height, digest] = [height - 1n, entry.parent];
-  }
-  verifyCertificate(genesis, certificate);
+  });
+  light.accept(last, certificate);
   return commitments[0]!;
 }
+
+/** A genesis alone can verify proofs of epochs 0 and 1. */
+type TrustRoot = Genesis | LightClient;
+const toLightClient = (root: TrustRoot) => (root instanceof LightClient ? root : new LightClient(root));
 
 function batchRootOf(leaf: Uint8Array, { namespace, leafPath, entryPath }: c.Decoded<typeof position>): Hex {
   const entry = { namespace, count: leafPath.count, root: rootFromPath(leaf, leafPath) };
@@ -160,9 +118,9 @@ function batchRootOf(leaf: Uint8Array, { namespace, leafPath, entryPath }: c.Dec
 }
 
 /** Verifies a receipt of any item. The caller has to compare the result with its request, as `verifyReceipt` does. */
-export function openReceipt(genesis: Genesis, proof: Uint8Array): Receipt {
+export function openReceipt(root: TrustRoot, proof: Uint8Array): Receipt {
   const { chain, decidedAfter, kind, outcome, outcomePath, envelope, legs } = decodeFile(receiptFile, proof);
-  const { height, batchRoot } = verifyChain(genesis, chain);
+  const { height, batchRoot } = verifyChain(toLightClient(root), chain);
   const { id } = outcome;
 
   const isOrdered =
@@ -184,6 +142,7 @@ export function openReceipt(genesis: Genesis, proof: Uint8Array): Receipt {
     index: Number(envelope.leafPath.index),
     decidedHeight: decision.height,
     certifiedHeight: chain.certificate.height,
+    epoch: chain.certificate.epoch,
     legs: legs.map(({ digest, position }) => ({
       rollup: position.namespace,
       digest,
@@ -198,8 +157,8 @@ export function openReceipt(genesis: Genesis, proof: Uint8Array): Receipt {
  *
  * Throws a MalformedError if the file cannot be decoded, and a VerificationError if it is false or for another bundle.
  */
-export function verifyReceipt(genesis: Genesis, proof: Uint8Array, bundle: ItemIdentity): Receipt {
-  const receipt = openReceipt(genesis, proof);
+export function verifyReceipt(root: TrustRoot, proof: Uint8Array, bundle: ItemIdentity): Receipt {
+  const receipt = openReceipt(root, proof);
   ensure(receipt.id === bundle.id && receipt.kind === bundle.kind, `the receipt is for another item, ${receipt.id}`);
   const describe = ({ legs }: ItemIdentity) => legs.map(({ rollup, digest }) => `${rollup}/${digest}`).join();
   ensure(describe(receipt) === describe(bundle), "the receipt has other legs than the bundle");
@@ -207,15 +166,15 @@ export function verifyReceipt(genesis: Genesis, proof: Uint8Array, bundle: ItemI
 }
 
 /** Verifies a state proof of any key. The caller has to compare the result with its request, as `verifyState` does. */
-export function openState(genesis: Genesis, proof: Uint8Array): ProvenState {
+export function openState(root: TrustRoot, proof: Uint8Array): ProvenState {
   const { chain, keyProof } = decodeFile(stateFile, proof);
-  const { height, execRoot } = verifyChain(genesis, chain);
+  const { height, timeMs, execRoot } = verifyChain(toLightClient(root), chain);
   const { namespace, key, resolvedHeight } = keyProof;
-  const { root, value } = openTreeProof(key, keyProof.treeProof);
+  const { root: stateRoot, value } = openTreeProof(key, keyProof.treeProof);
   ensure(value === keyProof.value, "the tree proof yields another value");
-  const entry = c.serialize(executionEntry, { ...keyProof, stateRoot: root });
+  const entry = c.serialize(executionEntry, { ...keyProof, stateRoot });
   ensure(rootFromPath(entry, keyProof.execPath) === execRoot, "the state is not in the commitment");
-  return { namespace, key, value, height, resolvedHeight, certifiedHeight: chain.certificate.height, proof };
+  return { namespace, key, value, height, timeMs, resolvedHeight, certifiedHeight: chain.certificate.height, proof };
 }
 
 /** Names a key of a rollup or of `system`. Without a height, a proof may be of any height, however old. */
@@ -226,10 +185,10 @@ export interface StateQuery {
 }
 
 /** Verifies that `proof` answers `query`. Throws the same errors as `verifyReceipt`. */
-export function verifyState(genesis: Genesis, proof: Uint8Array, query: StateQuery): ProvenState {
-  const state = openState(genesis, proof);
+export function verifyState(root: TrustRoot, proof: Uint8Array, query: StateQuery): ProvenState {
+  const state = openState(root, proof);
   ensure(
-    state.namespace === getNamespace(genesis, query.rollup) && state.key === query.key,
+    state.namespace === getNamespace(toLightClient(root).genesis, query.rollup) && state.key === query.key,
     "the proof is for another key",
   );
   ensure(state.height === (query.height ?? state.height), "the proof is for another height");

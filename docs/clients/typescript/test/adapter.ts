@@ -5,18 +5,12 @@ import { bundleCodec, leg, legDigest, operation, requiredSigners, signBundle } f
 import { deserialize, type StateValue } from "../src/codec.js";
 import { clientSigningBytes, hash, protocolSigningBytes, seedToAccount, verifySignature } from "../src/crypto.js";
 import { encode } from "../src/encoding.js";
-import { MalformedError, VerificationError } from "../src/errors.js";
+import { MalformedError, TrustExpiredError, VerificationError } from "../src/errors.js";
 import { evmBinding } from "../src/evm.js";
 import { decodeGenesis } from "../src/genesis.js";
+import { commitment, commitmentCertificate, LightClient, verifyCertificate } from "../src/light.js";
 import { merklePath, openTreeProof, rootFromPath, treeProof } from "../src/merkle.js";
-import {
-  commitment,
-  commitmentCertificate,
-  openReceipt,
-  openState,
-  outcomeLeaf,
-  verifyCertificate,
-} from "../src/proofs.js";
+import { openReceipt, openState, outcomeLeaf } from "../src/proofs.js";
 
 /** Each file in specs/vectors describes the input and output of its handler. */
 type Handler = (input: any) => object | Promise<object>;
@@ -31,7 +25,8 @@ const verifier =
     try {
       return { valid: true, ...verify(input) };
     } catch (error) {
-      if (error instanceof MalformedError || error instanceof VerificationError) return { valid: false };
+      const refusals = [MalformedError, VerificationError, TrustExpiredError];
+      if (refusals.some((type) => error instanceof type)) return { valid: false };
       throw error;
     }
   };
@@ -102,9 +97,19 @@ const HANDLERS: Record<string, Handler> = {
     return { root, value: formatValue(value) };
   }),
 
-  commitment_certificate: verifier((input) => ({
-    signers: verifyCertificate(genesisOf(input), deserialize(commitmentCertificate, hexToBytes(input.certificate))),
-  })),
+  commitment_certificate: verifier((input) => {
+    const { chainId, members } = genesisOf(input);
+    const certificate = deserialize(commitmentCertificate, hexToBytes(input.certificate));
+    return { signers: verifyCertificate(chainId, 0n, members, certificate) };
+  }),
+
+  light_client: verifier((input) => {
+    const trust = input.trust ? `${input.trust.epoch}:${input.trust.digest}` : undefined;
+    const light = new LightClient(genesisOf(input), { trust, now: () => Number(input.now_ms) });
+    for (const change of input.changes) light.apply(hexToBytes(change));
+    const { height, epoch } = openReceipt(light, hexToBytes(input.receipt));
+    return { height: String(height), epoch: Number(epoch) };
+  }),
 
   receipt_proof: verifier((input) => {
     const receipt = openReceipt(genesisOf(input), hexToBytes(input.file));

@@ -46,7 +46,7 @@ export class Chain {
   advancedAt = performance.now();
   /** The result of seq_votes. */
   views = [];
-  /** The latest blocks, as {height, view}. */
+  /** The latest blocks, as {height, epoch, view}. */
   blocks = [];
   /** The latest blocks that have transactions, as {height, count, legCounts, transactions}. */
   activeBlocks = [];
@@ -64,8 +64,9 @@ export class Chain {
   async update() {
     const status = await call("seq_status");
     if (this.status && this.status.chain_id !== status.chain_id) location.reload();
-    this.committee ??= await call("seq_validators");
-    this.views = await call("seq_votes");
+    // The epoch can end between these calls, and views and indices mean something only within one.
+    if (this.committee?.epoch !== status.epoch) this.committee = await call("seq_validators", { epoch: status.epoch });
+    this.views = (await call("seq_votes")).filter(({ epoch }) => epoch === status.epoch);
     this.status = status;
     const last = Math.min(status.height, status.certified_height);
     const from = Math.max(this.height + 1, status.oldest_height, last - MAX_BACKLOG_BLOCKS);
@@ -85,10 +86,10 @@ export class Chain {
   }
 
   #add(block) {
-    const { height, view } = block;
+    const { height, epoch, view } = block;
     this.height = height;
     this.advancedAt = performance.now();
-    pushBounded(this.blocks, { height, view }, MAX_VIEWS);
+    pushBounded(this.blocks, { height, epoch, view }, MAX_VIEWS);
     this.heightsByDigest.set(block.digest, height);
     if (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
     this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length);

@@ -79,7 +79,7 @@ export function drawVotes({ status, views, blocks, committee }, width) {
   const rowTop = (index) => AXIS_HEIGHT + index * VOTE_SIZE;
   const parts = validators.map(({ index, name }) => label(rowTop(index) + 13, name));
   const votesByView = new Map(views.map((votes) => [votes.view, votes]));
-  const heightsByView = new Map(blocks.map(({ view, height }) => [view, height]));
+  const heightsByView = new Map(blocks.filter(({ epoch }) => epoch === status.epoch).map(({ view, height }) => [view, height]));
   const last = Math.max(status.view, views.at(-1)?.view ?? 0);
   const first = Math.max(views[0]?.view ?? last, last - Math.floor((width - LABEL_WIDTH) / VOTE_SIZE) + 1);
   const size = VOTE_SIZE - 3;

@@ -4,6 +4,7 @@ import { updateBridge } from "./bridge.js";
 import { Chain } from "./chain.js";
 import { startControls } from "./controls.js";
 import { searchUrl } from "./dom.js";
+import { updateEpochs } from "./epochs.js";
 import { renderOverview } from "./overview.js";
 import { repeat } from "./rpc.js";
 import { showSearchResult } from "./search.js";
@@ -37,5 +38,7 @@ repeat(refresh, BLOCKS_POLL_MS);
 repeat(() => refreshStaking().catch(() => {}), STAKING_POLL_MS); // The banner reports a node that is down.
 // The call fails on a network without an L1.
 repeat(() => updateBridge().catch(() => {}), METRICS_POLL_MS);
+// The banner already reports a failed request.
+repeat(() => updateEpochs(chain).catch(() => {}), BLOCKS_POLL_MS);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
 repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);

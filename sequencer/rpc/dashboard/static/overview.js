@@ -61,10 +61,13 @@ function describeHealth({ status, committee, advancedAt }, error) {
   return banner(details.length ? "slow" : "healthy", "Live", "Blocks are being finalized and certified.", details);
 }
 
+/** The peer name of a validator that joined after the genesis ends in #ID. */
+const isAmong = (connected, name) => connected.some((peer) => peer.split("#")[0] === name);
+
 /** Only a validator connects to all other validators. */
 function findUnreachable({ role, name, connected }, { validators }) {
   if (role !== "validator") return [];
-  return validators.map((validator) => validator.name).filter((other) => other !== name && !connected.includes(other));
+  return validators.map((validator) => validator.name).filter((other) => other !== name && !isAmong(connected, other));
 }
 
 function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
@@ -76,10 +79,10 @@ function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
   const counts = [...throughput.map(({ count }) => count), ...Array(idle).fill(0)].slice(idle, -1);
   const latest = counts.slice(-RATE_SECONDS);
   const rate = latest.reduce((sum, count) => sum + count, 0) / Math.max(1, latest.length);
-  const reachable = status.peers + (status.role === "validator");
+  const reachable = committee.validators.filter(({ name }) => isAmong(status.connected, name)).length + (status.role === "validator");
   const hasLatency = latencies.length > 0 && idle < SLOW_SECONDS;
   return [
-    figure("Height", formatNumber(status.height), "", note(`View ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}`)),
+    figure("Height", formatNumber(status.height), "", note(`Epoch ${formatNumber(status.epoch)}, view ${formatNumber(status.view)}, certified ${formatNumber(status.certified_height)}`)),
     figure("Validators connected", reachable, `of ${committee.validators.length}`, note(`Quorum: power ${committee.quorum_power} of ${committee.total_power}`)),
     figure("Throughput", formatNumber(rate), "tx/s", drawSparkline(counts)),
     figure("Latency, proposal to disk", hasLatency ? formatNumber(Math.round(latencies.at(-1))) : "–", "ms", drawSparkline(latencies)),

@@ -22,6 +22,8 @@ HONEST = [
     SignedRecord("val0", RecordKind.OWN_BATCH, 5, A),
     SignedRecord("val1", RecordKind.OWN_BATCH, 5, B),
     SignedRecord("val0", RecordKind.COMMITMENT, 5, B),
+    SignedRecord("val0", RecordKind.NOTARIZE, 5, B, epoch=1),
+    SignedRecord("val0", RecordKind.FINALIZE, 5, B, epoch=1),
 ]
 
 

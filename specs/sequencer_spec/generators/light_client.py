@@ -1,0 +1,117 @@
+"""Vectors for the light client (E8-E10)."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import decode
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.epoch_changes import Network
+from sequencer_spec.generators.proofs import FIRST, SYSTEM, prove_outcome
+from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.light_client import DEVELOPMENT_TIME_MS, LightClient
+from sequencer_spec.proofs import CertifiedChain, Receipt, verify_file
+from sequencer_spec.types.commitment import Commitment
+from sequencer_spec.types.epoch_change import EpochChange
+
+START_MS = 1_800_000_000_000
+EPOCH_MS = samples.GENESIS.parameters.epoch_ms
+PERIOD_MS = samples.GENESIS.parameters.unbonding_ms * 2 // 3
+
+
+@samples.report_validity
+def _verify(given: Json) -> Json:
+    light = LightClient(samples.read_genesis(given), int(given["now_ms"]))
+    changes = [decode(from_hex(change), EpochChange) for change in given["changes"]]
+    if given["trust"] is not None:
+        light.start(given["trust"]["epoch"], from_hex(given["trust"]["digest"]), changes.pop(0))
+    for change in changes:
+        light.apply(change)
+    chain = verify_file(from_hex(given["receipt"]), Receipt, light.genesis, light).chain
+    return {"height": str(chain.commitments[0].height), "epoch": chain.certificate.epoch}
+
+
+class History(Network):
+    """Three epochs of ten heights each, which end a second after their closing times."""
+
+    def __init__(self, time_ms: int) -> None:
+        super().__init__(None, time_ms)
+        self.changes = [self.end(each, time_ms=time_ms + (each + 1) * (EPOCH_MS + 1_000)) for each in range(3)]
+
+    def commit(self, epoch: int, height: int, **changes: Any) -> Commitment:
+        names = {"chain_id": self.genesis.chain_id, "validators_hash": self.committees[epoch].digest}
+        return replace(FIRST, epoch=epoch, height=height, **names | changes)
+
+    def ask(
+        self,
+        changes: Sequence[EpochChange],
+        *commitments: Commitment,
+        now_ms: int = START_MS + 4 * EPOCH_MS,
+        trust: EpochChange | None = None,
+        keys: int | None = None,
+    ) -> Json:
+        """Return the input for a receipt with this chain, which the committee of epoch `keys` signs if that is set."""
+        last = commitments[-1]
+        certificate = self.certify(last, last.epoch, (0, 1, 3), self.committees[last.epoch if keys is None else keys])
+        receipt = replace(prove_outcome(SYSTEM), chain=CertifiedChain(commitments, certificate))
+        start = trust and {"epoch": trust.commitment.epoch, "digest": to_hex(trust.commitment.digest)}
+        return self.give(*changes) | {"trust": start, "now_ms": str(now_ms), "receipt": to_wire(receipt)}
+
+
+def _list_cases() -> list[Case]:
+    h, seeded = History(START_MS), History(DEVELOPMENT_TIME_MS)
+    first, second, third = changes = h.changes
+    old, new, earlier = h.commit(1, 15), h.commit(3, 35), h.commit(2, 30)
+    crossing = (earlier, h.commit(3, 31, parent=earlier.digest))
+    genesis_expiry, expiry = START_MS + EPOCH_MS + PERIOD_MS, third.commitment.time_ms + EPOCH_MS + PERIOD_MS
+    late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
+    other_members = replace(third, next_validators=first.next_validators)
+    valid = [
+        ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),
+        ("A receipt of a new committee", "E8.1 E8.2", h.ask(changes, new)),
+        ("A receipt of a committee that has retired", "E8.2 E8.3", h.ask(changes, old)),
+        ("A receipt whose chain starts in the previous epoch", "E8.2", h.ask(changes, *crossing)),
+        ("A history just before the genesis expires", "E9.1", h.ask(changes, new, now_ms=genesis_expiry - 1)),
+        ("A receipt just before its committee expires", "E9.1", h.ask([third], new, trust=third, now_ms=expiry - 1)),
+        ("An old development network", "E9.1", seeded.ask(seeded.changes, seeded.commit(3, 35))),
+        ("A history after a trusted epoch", "E10.1 E10.2", h.ask([second, third], new, trust=second)),
+    ]
+    invalid = [
+        ("A history that skips an epoch", "E8.1", h.ask([first, third], new)),
+        ("A receipt of an unknown epoch", "E8.2", h.ask([first, second], new)),
+        ("A receipt that the retired committee signs for a later epoch", "E8.2", h.ask(changes, new, keys=1)),
+        ("A chain that starts in a later epoch", "E8.2", h.ask(changes, new, h.commit(2, 36, parent=new.digest))),
+        (
+            "A chain with a false earlier commitment",
+            "E8.2",
+            h.ask(changes, replace(earlier, parent=fill(9)), crossing[1]),
+        ),
+        ("A receipt above its epoch's closing block", "E8.3", h.ask(changes, h.commit(1, 21))),
+        ("A receipt at the previous epoch's closing height", "E8.3", h.ask(changes, h.commit(3, 30))),
+        ("A history once the genesis has expired", "E9.1", h.ask(changes, new, now_ms=genesis_expiry)),
+        ("A receipt once its committee has expired", "E9.1", h.ask([third], new, trust=third, now_ms=expiry)),
+        (
+            "A history in which unbonded keys claim a recent time",
+            "E9.1",
+            h.ask([second, late_start], new, trust=second, now_ms=START_MS + 2 * PERIOD_MS),
+        ),
+        ("A receipt by unbonded keys", "E9.1", h.ask([third], old, trust=third, now_ms=expiry - 1)),
+        ("Another end of the trusted epoch", "E10.1", h.ask([late_start], new, trust=third)),
+        ("A trusted epoch with other next validators", "E10.2", h.ask([other_members], old, trust=third)),
+    ]
+    return samples.list_validity_cases(_verify, lambda given: given, valid, invalid)
+
+
+HANDLERS = [
+    Handler(
+        "light_client",
+        """Follow epoch changes at the time `now_ms`, and then verify a receipt file (E8-E10). If `trust` is not null,
+        the first change must be the end of that epoch.
+        Input: {genesis, trust: {epoch, digest}, changes, now_ms, receipt}.
+        Output: {valid: false} if any step fails, or else {valid: true, height, epoch}, which are the height that
+        ordered the item and the epoch of the certificate.""",
+        _verify,
+        _list_cases,
+    )
+]
