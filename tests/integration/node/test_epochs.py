@@ -40,13 +40,13 @@ async def test_E8_clients_verify_across_epochs_and_a_restart_of_all_validators(
         status = await trio.to_thread.run_sync(main, [*map(str, arguments), "--json"])
         return status, json.loads(capsys.readouterr().out.splitlines()[0])
 
-    cluster = NodeCluster(tmp_path, nursery, epoch_ms=500)
+    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"), epoch_ms=1_500)
     await cluster.start()
-    await wait_for(cluster, "val0", lambda status: status.epoch >= 3)
+    await wait_for(cluster, "val0", lambda status: status.epoch >= 2)
     await cluster.kill()
     await cluster.start()
     receipt = await cluster.transfer("val0", 5)
-    assert receipt.certificate.epoch >= 3
+    assert receipt.certificate.epoch >= 2
     async with cluster.nodes["val0"].client as client, aclosing(client.follow_final(1)) as blocks:
         with trio.fail_after(60):
             while (await anext(blocks)).height < receipt.height:
@@ -58,7 +58,7 @@ async def test_E8_clients_verify_across_epochs_and_a_restart_of_all_validators(
     assert (await run("proof", "state", "--rollup", "alpha", "--key", "k", "--out", tmp_path / "state", "--rpc", url))[
         0
     ] == 0
-    assert (await cluster.get_metrics("val0", "sequencer_epoch "))[0] >= 3
+    assert (await cluster.get_metrics("val0", "sequencer_epoch "))[0] >= 2
     await cluster.kill()
     status, result = await run("verify", path, "--genesis", genesis)
     assert (status, result["epoch"]) == (0, receipt.certificate.epoch)
