@@ -97,6 +97,7 @@ nav:
       - specs/ordering.md
       - specs/epochs.md
       - specs/light-client.md
+      - specs/staking.md
       - specs/atomicity.md
       - specs/l1-contract.md
       - specs/evm.md

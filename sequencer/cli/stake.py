@@ -47,6 +47,28 @@ def unbond(
     _transact(lambda builder, account: builder.add_unbond(account, amount), key, passphrase_file, url, as_json)
 
 
+@app.command()
+def accuse(
+    file: Annotated[Path, Argument(metavar="FILE", help="Evidence of an equivocation, binary or JSON.")],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the fee and earns the reward.")],
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Slash a validator that has signed twice, and earn 5% of its stake.
+
+    Validators do this automatically with the evidence that they hold.
+    """
+    from sequencer.cli.verification import MAX_FILE_BYTES, read_file, split_entries
+    from sequencer.cli.wallet import run_with_wallet
+
+    evidence, *others = split_entries(read_file(file, MAX_FILE_BYTES)).values()
+    if others:
+        raise CommandError(f"{file}: has {1 + len(others)} pieces of evidence; submit one at a time")
+    offence = run_with_wallet(url, None, None, lambda wallet: wallet.client.read_offence(evidence))
+    _transact(lambda builder, account: builder.add_accusation(account, offence), key, passphrase_file, url, as_json)
+
+
 @app.command("set-keys")
 def set_keys(
     home: NodeHome,

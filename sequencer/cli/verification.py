@@ -156,10 +156,15 @@ def verify_path(path: Path, verifier: OfflineVerifier, absent: Digest | None) ->
     """
     data = read_file(path, MAX_FILE_BYTES)
     try:
-        entries = _read_json_evidence(data) if data.lstrip()[:1] in (b"[", b"{") else {"": data}
+        entries = split_entries(data)
     except DecodeError as error:
         return [{"file": str(path), "valid": False, "reason": f"invalid JSON evidence: {error}"}]
     return [{"file": f"{path}{suffix}", **_verify(entry, verifier, absent)} for suffix, entry in entries.items()]
+
+
+def split_entries(data: bytes) -> dict[str, bytes]:
+    """Return the encoded objects in a binary file or in JSON evidence by index suffix, or raise `DecodeError`."""
+    return _read_json_evidence(data) if data.lstrip()[:1] in (b"[", b"{") else {"": data}
 
 
 def _read_json_evidence(data: bytes) -> dict[str, bytes]:

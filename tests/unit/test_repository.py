@@ -52,7 +52,8 @@ def is_impure(node: ast.AST) -> bool:
         case ast.Import(names):
             return any(alias.name.split(".")[0] not in PURE_MODULES for alias in names)
         case ast.ImportFrom(str(module)):
-            return module.split(".")[0] not in PURE_MODULES
+            # Registrations name hosts by key, and `p2p.addresses` only converts that to a peer id.
+            return module.split(".")[0] not in PURE_MODULES and module != "p2p.addresses"
         case ast.Call(ast.Name(name)):
             return name in IMPURE_BUILTINS
     return isinstance(node, ast.Global | ast.AsyncFunctionDef)

@@ -171,6 +171,7 @@ _SUBJECTS = (
     "limits",
     "messages",
     "operations",
+    "staking",
     "timeouts",
 )
 HANDLERS = {f"execution_{subject}": run_blocks for subject in _SUBJECTS} | {"execution_genesis": run_genesis}

@@ -68,8 +68,9 @@ def _set_keys(rules: StakingRules, context: LegContext, arguments: tuple[Value, 
 def _accuse(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     accusation = Accusation(context.signer, _parse_encoded(arguments, Offence))
     if rejection := _slash_and_reward(context.journal, accusation, context.block, rules):
-        code = "SLASHED" if rejection.reason is Reason.DUPLICATE else "NOT_LIABLE"
-        raise Revert(code, "a key whose stake can be slashed", f"the key {rejection.detail}")
+        if rejection.reason is Reason.DUPLICATE:
+            raise Revert("SLASHED", "an offender that still has stake", "already slashed")
+        raise Revert("NOT_LIABLE", "a key that is liable for the epoch", f"a key that {rejection.detail}")
 
 
 def _read_unslashed(context: LegContext) -> ledger.Stake:

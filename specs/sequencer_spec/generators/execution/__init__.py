@@ -9,6 +9,7 @@ from sequencer_spec.generators.execution import (
     genesis,
     operations,
     outcomes,
+    staking,
     waiting,
 )
 from sequencer_spec.generators.execution.run import DESCRIPTION, EXECUTOR_DESCRIPTION, run_blocks, run_genesis
@@ -35,6 +36,7 @@ HANDLERS = [
         ("timeouts", "Deadlines and the suspension of rollups.", waiting.TIMEOUTS),
         ("blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
         ("fees", "Fees, state growth and system items.", accounting.FEES),
+        ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     )

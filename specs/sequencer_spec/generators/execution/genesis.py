@@ -8,8 +8,16 @@ from dataclasses import replace
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.generators.case import Case, to_hex
 from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, balance, make_genesis, make_rollup
+from sequencer_spec.generators.samples import list_validators
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import StateValue
+
+_STAKE = 1_000_000
+"""That of the only validator."""
+
+
+def _share_account() -> Genesis:
+    return replace(make_genesis(), validators=tuple(replace(each, account=ALICE) for each in list_validators(1, 1)))
 
 
 def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
@@ -22,13 +30,14 @@ def list_cases() -> Iterator[Case]:
     """Return genesis files that differ in whether a node may start from them."""
     for name, rules, genesis, is_valid in (
         ("the network of the execution vectors is valid", "A24 A28 A11.6", make_genesis(has_executors=True), True),
-        ("a fee balance of 0 is absent", "A28", make_genesis(fee_balances={ALICE: U64_MAX, CAROL: 0}), True),
+        ("a fee balance of 0 is absent", "A28", make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, CAROL: 0}), True),
         (
-            "fee balances above 2^64 - 1 in total are invalid",
-            "A19.5",
-            make_genesis(fee_balances={ALICE: U64_MAX, BOB: 1}),
+            "fee balances and stakes above 2^64 - 1 in total are invalid",
+            "A19.5 K1.2",
+            make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, BOB: 1}),
             False,
         ),
+        ("two validators with one stake account are invalid", "K1.2", _share_account(), False),
         ("a supply of 2^64 - 1 is valid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_100}), True),
         ("a supply of 2^64 is invalid", "A19.5", _add_rollup({balance(BOB): U64_MAX - 12_099}), False),
         ("a balance that holds bytes is invalid", "A19.5", _add_rollup({balance(BOB): b"1"}), False),

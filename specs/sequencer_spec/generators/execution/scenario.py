@@ -305,9 +305,10 @@ class Scenario:
 
 
 class Suite:
-    """The cases of one vector file. Options other than `executes` and `is_negative` go to `make_genesis`."""
+    """The cases of one vector file. Options other than `executes` and `is_negative` go to `make`."""
 
-    def __init__(self, **options: Any) -> None:
+    def __init__(self, make: Callable[..., Genesis] = make_genesis, **options: Any) -> None:
+        self._make = make
         self._options = options
         self._cases: list[tuple[str, str, dict[str, Any], Callable[[Scenario], object]]] = []
 
@@ -320,7 +321,7 @@ class Suite:
         for name, rules, options, build in self._cases:
             options = dict(options)
             executes, is_negative = options.pop("executes", None), options.pop("is_negative", False)
-            scenario = Scenario(make_genesis(**options))
+            scenario = Scenario(self._make(**options))
             build(scenario)
             is_negative |= scenario.finish(name)
             given: Json = {"genesis": to_hex(encode(scenario.genesis))}

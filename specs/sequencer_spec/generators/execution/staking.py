@@ -1,0 +1,235 @@
+"""Cases for staking.md. Alice owns the validator v0, Bob owns v1, and Carol starts without stake."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from eth_hash.auto import keccak
+from eth_keys.datatypes import PrivateKey
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import get_address
+from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, GAMMA, make_genesis
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op
+from sequencer_spec.generators.samples import fill, get_key, get_seed, list_validators
+from sequencer_spec.signatures import EQUIVOCATIONS, compute_signing_bytes, sign
+from sequencer_spec.types.bundle import Argument
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.l1 import L1Config, sign_l1_digest
+from sequencer_spec.types.staking import (
+    Accusation,
+    ConsensusOffence,
+    L1Offence,
+    Offence,
+    Registration,
+    compute_possession_bytes,
+)
+
+UNIT = 1_000_000
+L1 = L1Config(31_337, b"\x07" * 20)
+
+
+def make_staking_genesis(powers: tuple[int, ...], has_l1: bool = False, **options: Any) -> Genesis:
+    """Return a genesis with validators of these powers and one empty rollup."""
+    genesis = make_genesis(fee_balances=dict.fromkeys((ALICE, BOB, CAROL), 10**10), **options)
+    validators = tuple(
+        replace(each, account={"v0": ALICE, "v1": BOB}.get(each.name), l1_address=get_address(get_seed(each.name)))
+        for each in list_validators(*powers)
+    )
+    return replace(genesis, validators=validators, rollups=(genesis.get_rollup(GAMMA),), l1=L1 if has_l1 else None)
+
+
+STAKING = Suite(make_staking_genesis, powers=(1, 1, 1, 1), epoch_ms=1_000, unbonding_ms=5_000)
+"""Every block is a closing one, so the block at height h belongs to epoch h - 1."""
+FIVE = (1, 1, 1, 1, 1)
+
+
+def run(s: Scenario, payer: bytes, name: str, *arguments: Argument, fails: str = "", expect: str = "COMMIT") -> None:
+    """Add a system item, which aborts with the code `fails` if that is given."""
+    s.bundle(
+        leg(0, op(name, *arguments), signer=payer), payer=payer, expect=f"NO:system:{fails}@*" if fails else expect
+    )
+
+
+def register(s: Scenario, account: bytes, name: str, key: str, l1: str = "", hosts: str = "abc") -> Registration:
+    """Return a registration of the keys with these names. Each letter of `hosts` names one."""
+    messages = [compute_possession_bytes(s.genesis.chain_id, account, role) for role in range(1, 7)]
+    l1_key, encryption_key = get_seed(l1 or key), get_seed(f"{l1 or key} encryption")
+    host_keys: Any = tuple(map(get_key, hosts))
+    host_proofs: Any = tuple(map(sign, map(get_seed, hosts), messages[3:]))
+    return Registration(
+        name,
+        get_key(key),
+        get_address(l1_key),
+        PrivateKey(encryption_key).public_key.to_compressed_bytes(),
+        host_keys,
+        "example.org:9000",
+        sign(get_seed(key), messages[0]),
+        sign_l1_digest(l1_key, keccak(messages[1])),
+        sign_l1_digest(encryption_key, keccak(messages[2])),
+        host_proofs,
+    )
+
+
+def set_keys(s: Scenario, account: bytes, name: str, key: str, fails: str = "", **keys: str) -> None:
+    """Add a `set_keys` with valid proofs."""
+    run(s, account, "set_keys", encode(register(s, account, name, key, **keys)), fails=fails)
+
+
+def equivocate(s: Scenario, key: str, epoch: int, rule: int = 1) -> ConsensusOffence:
+    """Return two conflicting signatures of the key with this name."""
+    first, second = (
+        (digest, sign(get_seed(key), compute_signing_bytes(s.genesis.chain_id, epoch, kind, 7, digest)))
+        for kind, digest in zip(EQUIVOCATIONS[rule], (fill(0), fill(1)), strict=True)
+    )
+    return ConsensusOffence(get_key(key), rule, epoch, 7, first, second)
+
+
+def sign_checkpoint(key: str, epoch: int, content: int) -> tuple[bytes, bytes]:
+    """Return a checkpoint for the network's contract with its signature."""
+    checkpoint = L1.chain_id.to_bytes(32) + L1.contract.rjust(32, b"\0") + epoch.to_bytes(32) + content.to_bytes(224)
+    return checkpoint, sign_l1_digest(get_seed(key), keccak(checkpoint))
+
+
+def accuse(s: Scenario, offence: Offence, text: str, expect: str = "COMMIT") -> None:
+    """Add an unsigned accusation by Carol."""
+    s.add(Accusation(CAROL, offence).item_bytes, f"accusation: {text}", expect)
+
+
+@STAKING.case("a genesis committee above 256 units of power stays while nobody stakes", "K1.1 K1.6", powers=(300, 2))
+def _(s: Scenario) -> None:
+    s.advance()
+
+
+@STAKING.case("bond and unbond report their first failure", "K1.3 K1.4")
+def _(s: Scenario) -> None:
+    run(s, CAROL, "bond", 0, fails="BAD_ARGUMENT")
+    run(s, CAROL, "bond", 10**10, fails="INSUFFICIENT")
+    run(s, CAROL, "bond", UNIT - 1, fails="BELOW_MINIMUM")
+    run(s, ALICE, "unbond", 1, 1, fails="BAD_ARGUMENT")
+    run(s, ALICE, "unbond", UNIT + 1, fails="INSUFFICIENT")
+    run(s, ALICE, "bond", 1)
+
+
+@STAKING.case("a large newcomer serves with power 1 before the unit grows", "K1.4 K1.5 K1.6 K1.7 K2.5 K3.5")
+def _(s: Scenario) -> None:
+    run(s, CAROL, "bond", 9_000 * UNIT)
+    set_keys(s, CAROL, "carol", "c1")
+    s.advance(restart=True)
+
+
+@STAKING.case("newcomers share the budget in order of stake", "K1.5 K1.6", powers=(7,))
+def _(s: Scenario) -> None:
+    for account, name, hosts, units in ((BOB, "bob", "abc", 2), (CAROL, "carol", "def", 3)):
+        run(s, account, "bond", units * UNIT)
+        set_keys(s, account, name, name, hosts=hosts)
+    s.advance()
+
+
+@STAKING.case("a departure from four validators waits for a newcomer", "K1.7 K4.1")
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(8)
+    run(s, CAROL, "bond", UNIT)
+    set_keys(s, CAROL, "carol", "c1")
+    s.advance(6)
+    s.advance()
+
+
+@STAKING.case("a registration without six valid proofs is inadmissible", "K2.1")
+def _(s: Scenario) -> None:
+    own, other = register(s, CAROL, "carol", "c1"), register(s, CAROL, "carol", "c2", hosts="abd")
+    for field in ("public_key", "l1_address", "encryption_key", "hosts"):
+        run(s, CAROL, "set_keys", encode(replace(own, **{field: getattr(other, field)})), expect="BAD_SIGNATURE")
+    run(s, BOB, "set_keys", encode(own), expect="BAD_SIGNATURE")
+    run(s, CAROL, "set_keys", encode(register(s, CAROL, "carol", "c1", hosts="aab")), expect="MALFORMED")
+    run(s, CAROL, "set_keys", encode(replace(own, address="a b")), expect="MALFORMED")
+    run(s, CAROL, "set_keys", 1, expect="MALFORMED")
+
+
+@STAKING.case("keys and names have one owner, and a retired key never returns", "K2.2 K2.3 K2.4 K2.5")
+def _(s: Scenario) -> None:
+    set_keys(s, CAROL, "v0", "v0", fails="KEY_TAKEN")
+    set_keys(s, CAROL, "v0", "c1", fails="NAME_TAKEN")
+    set_keys(s, ALICE, "v0", "v0", fails="BAD_ROTATION")
+    set_keys(s, ALICE, "v0", "a1")
+    set_keys(s, CAROL, "carol", "c1", hosts="dea", fails="KEY_TAKEN")
+    s.advance()
+    set_keys(s, ALICE, "v0", "a2", hosts="abd", fails="BAD_ROTATION")
+    set_keys(s, ALICE, "alice", "a2", l1="a1")
+    set_keys(s, ALICE, "alice", "a1", fails="KEY_TAKEN")
+
+
+@STAKING.case("each kind of equivocation is slashable once", "K1.4 K1.6 K3.1 K3.2 K3.3 K3.4", powers=(1,) * 6)
+def _(s: Scenario) -> None:
+    for rule in range(1, 7):
+        accuse(s, equivocate(s, f"v{rule - 1}", 0, rule), f"X{rule}")
+    accuse(s, equivocate(s, "v0", 1), "v0 again", "DUPLICATE")
+
+
+@STAKING.case("a slashed validator leaves a committee of four and cannot return", "K1.3 K1.8 K3.3 K4.4")
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", 5)
+    run(s, BOB, "accuse", encode(equivocate(s, "v0", 0)))
+    run(s, CAROL, "accuse", encode(equivocate(s, "v0", 0)), fails="SLASHED")
+    run(s, ALICE, "bond", UNIT, fails="SLASHED")
+    set_keys(s, ALICE, "v0", "a1", fails="SLASHED")
+
+
+@STAKING.case("an accusation is admitted although the state is full", "K3.4", max_state_bytes=1)
+def _(s: Scenario) -> None:
+    accuse(s, equivocate(s, "v0", 0), "X1")
+
+
+@STAKING.case("a false accusation has no effect", "K3.1 K3.2")
+def _(s: Scenario) -> None:
+    real = equivocate(s, "v0", 0)
+    accuse(s, replace(real, second=real.first), "the same vote twice", "MALFORMED")
+    accuse(s, replace(real, rule=3, first=real.second), "a nullify vote with a digest", "MALFORMED")
+    accuse(s, replace(real, key=get_key("v1")), "another key", "BAD_SIGNATURE")
+    accuse(s, equivocate(s, "stranger", 0), "an unregistered key", "STALE")
+    accuse(s, equivocate(s, "v0", 2), "an epoch whose committee is not fixed", "STALE")
+    checkpoints = (sign_checkpoint("v0", 0, 1), sign_checkpoint("v0", 0, 2))
+    accuse(s, L1Offence(get_address(get_seed("v0")), 0, *checkpoints), "checkpoints without an L1", "WRONG_CHAIN")
+    run(s, BOB, "accuse", encode(replace(real, epoch=1)), expect="BAD_SIGNATURE")
+    run(s, BOB, "accuse", encode(equivocate(s, "stranger", 0)), fails="NOT_LIABLE")
+
+
+@STAKING.case("two L1 checkpoints for one epoch are slashable", "K3.1 K3.3", has_l1=True)
+def _(s: Scenario) -> None:
+    offence = L1Offence(get_address(get_seed("v0")), 1, sign_checkpoint("v0", 1, 1), sign_checkpoint("v0", 1, 2))
+    accuse(s, replace(offence, second=offence.first), "the same checkpoint twice", "MALFORMED")
+    accuse(s, replace(offence, second=sign_checkpoint("v0", 2, 2)), "two epochs", "WRONG_CHAIN")
+    accuse(s, replace(offence, second=sign_checkpoint("v1", 1, 2)), "two signers", "BAD_SIGNATURE")
+    accuse(s, offence, "B1")
+
+
+@STAKING.case("unbonding and a new key do not escape an accusation", "K3.2 K3.3 K3.5 K4.2", powers=FIVE)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    set_keys(s, ALICE, "v0", "a1")
+    s.advance(5)
+    accuse(s, equivocate(s, "v0", 1), "the retired key")
+
+
+@STAKING.case("stake is released and its key expires after the unbonding time", "K3.2 K4.1 K4.2 K4.4", powers=FIVE)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(5)
+    s.advance(restart=True)
+    accuse(s, equivocate(s, "v0", 1), "the expired key", "STALE")
+
+
+@STAKING.case("stake is held for three epochs after its last", "K4.2 K4.4", powers=FIVE, unbonding_ms=1)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(3)
+    s.advance()
+
+
+@STAKING.case("stake is held while its last epoch is not anchored", "K4.3", powers=FIVE, has_l1=True)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(10)
+    accuse(s, equivocate(s, "v0", 1), "the retired key")
