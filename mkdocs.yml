@@ -99,6 +99,7 @@ nav:
       - specs/light-client.md
       - specs/staking.md
       - specs/atomicity.md
+      - specs/settlement.md
       - specs/l1-contract.md
       - specs/evm.md
       - specs/execution-api.md

@@ -16,14 +16,15 @@ from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.block import BlockHeader
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, SignedBundle
+from sequencer.types.inbox import ListedEntry
+from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Digest
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.vm import BlockPosition
-from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, item, outcome, staking
+from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, inbox, item, outcome, staking
 
 
 @lru_cache(maxsize=1_024)
@@ -47,6 +48,15 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     if isinstance(checked, Accusation):
         accusation: staking.Accusation = translate(checked, staking.Accusation)
         return accusation
+    if isinstance(checked, ListedEntry):
+        return inbox.ListedEntry(checked.index, checked.entry.to_bytes(), checked.rollup is not None)
+    if isinstance(checked, CertifiedSegment):
+        segment = checked.segment
+        body = inbox.InboxBody(
+            checked.epoch, segment.first_index, segment.previous_hash, segment.entries, checked.signers
+        )
+        entries: list[Any] = [(data, _translate_item(entry)) for data, entry in checked.items]
+        return item.CertifiedSegment(body, tuple(entries))
     assert isinstance(checked, MessageDelivery), "the specification has no EVM"
     delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
     return delivery
@@ -60,12 +70,12 @@ class ReferenceInterpreter(Interpreter):
 
     def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
-        self._header, self._items = header, [(data, _translate_item(checked)) for data, checked in items]
-        results = self.apply_block(BlockPosition(header.height, header.time_ms, header.is_closing), self._items)
+        self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
+        results = self.apply_block(BlockPosition(header.height, header.time_ms, header.is_closing), translated)
         return tuple(
             ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
         )
 
     def compute_commitment_digest(self, parent: Digest) -> Digest:
         """Return the digest of the latest block's commitment, given the previous one. This hashes every state."""
-        return compute_commitment(self, translate(self._header, block.BlockHeader), self._items, parent).digest
+        return compute_commitment(self, translate(self._header, block.BlockHeader), parent).digest

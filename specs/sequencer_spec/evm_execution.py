@@ -15,6 +15,7 @@ from trie.hexary import HexaryTrie
 from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmCondition, Transaction
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer_spec.types.inbox import DEPOSIT, FORCED_ONLY_ADDRESS, MAX_FORCED_GAS, MAX_FORCED_ITEMS, ListedEntry
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.outcome import Reason, Status
 from sequencer_spec.types.primitives import Digest, RollupId, StateValue
@@ -87,6 +88,8 @@ class EvmRollup:
         self.state: dict[str, StateValue] = dict(rollup.state)
         self.included: list[tuple[Transaction, bool]] = []
         self.gas_limit = genesis.parameters.evm_gas_burst + MAX_ITEM_GAS
+        self.gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS * (genesis.l1 is not None)
+        self.has_deposits = False
         extra_data = genesis.chain_id[:24] + rollup.chain_id.to_bytes(8)
         self._append(Header(timestamp=genesis.time_ms // 1_000, extra_data=extra_data))
 
@@ -139,9 +142,10 @@ class EvmRollup:
         }[condition.kind]
 
     def seal(self, timestamp: int) -> SealedBlock | None:
-        """Seal a block if there are transactions or the previous block is 2 s old (A33)."""
+        """Seal a block if there are transactions or deposits, or the previous block is 2 s old (A33)."""
         included, self.included = tuple(self.included), []
-        if not included and timestamp < self.head.timestamp + 2:
+        has_deposits, self.has_deposits = self.has_deposits, False
+        if not included and not has_deposits and timestamp < self.head.timestamp + 2:
             return None
         receipts, gas_used = [], 0
         for leg, is_success in included:
@@ -183,17 +187,28 @@ class EvmNetwork:
             "state_bytes": sum(_measure(each.state) for each in genesis.rollups),
         }
 
-    def execute(self, item: EvmBundle, time_ms: int) -> tuple[Status, str]:
+    def deposit(self, listed: ListedEntry) -> tuple[Status, str]:
+        """Credit a deposit, which must have a good destination (B5)."""
+        message, size = listed.message, self._measure()
+        if listed.entry[0] != DEPOSIT or not message.amount or any(message.to[:12]):
+            raise NotImplementedError("execution/interpreter.py specifies the other entries")
+        self.rollups[message.destination].credit(message.to[12:], message.amount * 10**9)
+        self.rollups[message.destination].has_deposits = True
+        self.system["state_bytes"] += self._measure() - size
+        return Status.COMMIT, ""
+
+    def execute(self, item: EvmBundle, time_ms: int, is_forced: bool = False) -> tuple[Status, str]:
         """Return the status and reason of an item that has passed the stateless checks."""
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
         refill = self.parameters.evm_gas_per_second * (time_ms - self.system["gas/time"]) // 1_000
         debt = max(0, self.system["gas/debt"] - refill)
-        if refusal := self._check_admission(item, legs, time_ms // 1_000, debt):
+        if refusal := self._check_admission(item, legs, time_ms // 1_000, debt, is_forced):
             return Status.INADMISSIBLE, refusal.value
         size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}
         reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs)
         growth = self._measure() - size
-        if not reason and growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes:
+        is_full = growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes
+        if not reason and is_full and not is_forced:
             reason = Reason.STATE_FULL.value
         if reason:
             for rollup, state in before.items():
@@ -215,13 +230,15 @@ class EvmNetwork:
         return sum(_measure(rollup.state.items()) for rollup in self.rollups.values())
 
     def _check_admission(
-        self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], timestamp: int, debt: int
+        self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], timestamp: int, debt: int, is_forced: bool
     ) -> Reason | None:
         """A31."""
         is_plain = item.terms.valid_until == 0
         if not is_plain and item.terms.valid_until < timestamp:
             return Reason.EXPIRED
         for index, (rollup, leg) in enumerate(legs):
+            if FORCED_ONLY_ADDRESS in dict(leg.access_list) and not is_forced:
+                return Reason.BAD_BINDING
             account = rollup.get_account(leg.sender)
             own = [each for other, each in legs[: index + 1] if other is rollup and each.sender == leg.sender]
             if own[0].nonce != account.nonce:
@@ -232,7 +249,7 @@ class EvmNetwork:
                 return Reason.UNFUNDED
         if is_plain and self._find_false_condition(item, timestamp):
             return Reason.CONDITION_FAILED
-        return Reason.GAS_FULL if debt >= self.parameters.evm_gas_burst else None
+        return Reason.GAS_FULL if debt >= self.parameters.evm_gas_burst and not is_forced else None
 
     def _find_false_condition(self, item: EvmBundle, timestamp: int) -> str:
         for index, condition in enumerate(item.terms.conditions):

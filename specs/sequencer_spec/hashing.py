@@ -23,6 +23,7 @@ class Tag(bytes, enum.Enum):
     ATTESTATION = b"ssq-stmt"
     ASSUMPTION = b"ssq-asmp"
     MESSAGE = b"ssq-mesg"
+    INBOX_ENTRY = b"ssq-inbx"
     PENDING = b"ssq-pend"
     ORDER = b"ssq-ordr"
     EPOCH_SEED = b"ssq-seed"

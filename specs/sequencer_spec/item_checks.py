@@ -8,6 +8,7 @@ from typing import Annotated, Any
 from sequencer_spec.encoding import U64, U64_MAX, DecodeError, InvalidError, Range, convert, decode, decode_value
 from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmTerms, decode_transaction, is_bound
 from sequencer_spec.signatures import decode_signers, verify
+from sequencer_spec.types import inbox
 from sequencer_spec.types.attestation import (
     Attestation,
     ExecutorBitmap,
@@ -18,7 +19,7 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis
-from sequencer_spec.types.item import CheckedItem, EvmBundle, SignedBundle
+from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, RollupId
 from sequencer_spec.types.staking import Accusation, L1Offence, Offence, Registration
@@ -42,7 +43,7 @@ def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
         check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
-        check(item[1] in (1, 2, 3, 4, 5, 7, 9), Reason.UNKNOWN_KIND)
+        check(item[1] in (1, 2, 3, 4, 5, 7, 8, 9), Reason.UNKNOWN_KIND)
         return _check_array(decode_value(item), genesis)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -70,6 +71,8 @@ def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
             known = {rollup.id for rollup in genesis.rollups}
             check({delivery.message.source, delivery.message.destination} <= known, Reason.UNKNOWN_ROLLUP)
             return delivery
+        case 8:
+            return _check_inbox_item(convert(value, inbox.InboxItem), genesis)
         case 9:
             accusation: Accusation = convert(value, tuple[U64, Accusation, tuple[()]])[1]
             _check_offence(accusation.offence, genesis)
@@ -101,6 +104,34 @@ def _check_verifies(verify_signatures: Callable[[], None]) -> None:
         verify_signatures()
     except InvalidError:
         raise RejectedError(Reason.BAD_SIGNATURE) from None
+
+
+def _check_inbox_item(item: inbox.InboxItem, genesis: Genesis) -> CertifiedSegment:
+    """B4."""
+    body = item.body
+    check(genesis.l1 is not None, Reason.UNKNOWN_KIND)
+    for entry in body.entries:
+        inbox.check_entry(entry)
+    _check_signatures(body.signers, body.compute_signing_bytes(genesis.chain_id), item.signatures)
+    items: list[tuple[bytes, CheckedEntry]] = []
+    for index, entry in enumerate(body.entries, body.first_index):
+        if entry[0] == inbox.FORCED_ITEM:
+            items.append((entry[21:], check_forced_item(entry[21:], genesis)))
+        else:
+            exists = int.from_bytes(entry[21:25]) in {rollup.id for rollup in genesis.rollups}
+            items.append((entry, inbox.ListedEntry(index, entry, has_leg=entry[0] == inbox.DEPOSIT and exists)))
+    return CertifiedSegment(body, tuple(items))
+
+
+def check_forced_item(item: bytes, genesis: Genesis) -> SignedBundle | EvmBundle | Rejection:
+    """B8."""
+    if item[:2] not in (b"\x93\x01", b"\x93\x07"):
+        return Rejection(Reason.UNKNOWN_KIND)
+    checked = check_item(item, genesis)
+    if isinstance(checked, EvmBundle) and sum(leg.gas for leg in checked.transactions) > inbox.MAX_FORCED_GAS:
+        return Rejection(Reason.OVERSIZE)
+    assert isinstance(checked, SignedBundle | EvmBundle | Rejection)
+    return checked
 
 
 def _check_signatures(keys: Sequence[bytes], message: bytes, signatures: Sequence[bytes]) -> None:

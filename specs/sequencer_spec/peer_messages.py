@@ -10,6 +10,7 @@ from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.inbox import SegmentVote
 from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote
@@ -191,6 +192,7 @@ MESSAGES: dict[str, dict[int, type]] = {
         21: SignedDigest,
         22: GetCertificates,
         25: L1Vote,
+        26: SegmentVote,
     },
     "data": {
         10: Batch,

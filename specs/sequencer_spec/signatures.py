@@ -22,6 +22,7 @@ class SignatureKind(enum.IntEnum):
     BATCH_HEADER = 5
     COMMITMENT = 6
     EXECUTOR = 7
+    INBOX_SEGMENT = 8
 
 
 EQUIVOCATIONS = {

@@ -317,7 +317,7 @@ class InMemoryBackend:
         return next((certificate for certificate in certificates if certificate is not None), None)
 
     async def get_state(self, rollup: int, key: str, height: int | None) -> StateReading:
-        if rollup not in self.engine.local_rollups:
+        if rollup and rollup not in self.engine.local_rollups:
             raise NotExecutedError(self._genesis.get_rollup(rollup))
         with _reading_history():
             return self.engine.read_state(self.engine.height if height is None else height, rollup, key)

@@ -168,6 +168,7 @@ _SUBJECTS = (
     "external",
     "failure_order",
     "fees",
+    "inbox",
     "limits",
     "messages",
     "operations",

@@ -27,6 +27,7 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.data_proof import DataProof
 from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
 from sequencer.types.genesis import Genesis
+from sequencer.types.inbox import Segment, cut_segments
 from sequencer.types.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
 from sequencer.types.leaves import MerklePath, decode_leg_leaf
 from sequencer.types.outcome import OutcomeLeaf, Rejection
@@ -213,6 +214,23 @@ def _check_item(given: Json) -> Json:
     }
 
 
+def _cut_segments(given: Json) -> Json:
+    runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
+    entries = tuple(entry for run in runs for entry in run)
+    block = Segment(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
+    chain_id, epoch = from_hex(given["chain_id"]), int(given["epoch"])
+    return {
+        "segments": [
+            {
+                "count": len(segment.entries),
+                "inbox_hash": to_hex(segment.inbox_hash),
+                "signing_bytes": to_hex(segment.compute_signing_bytes(chain_id, epoch)),
+            }
+            for segment in cut_segments(block)
+        ]
+    }
+
+
 def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
     match checked:
         case SignedBundle(bundle) if not bundle.is_system:
@@ -257,6 +275,7 @@ HANDLERS: dict[str, Callable[[Json], Json]] = {
     "signature_verification": _verify_signature,
     "item_check": _check_item,
     "evm_item_check": _check_item,
+    "inbox_segments": _cut_segments,
     "batch_payload": _read_payload,
     "merkle_list": _build_list,
     "state_tree": _build_tree,

@@ -43,10 +43,8 @@ def admit_segment(system: Journal, certified: CertifiedSegment, committee: Commi
         return Rejection(Reason.STALE, "item.body.epoch", f"must be {committee.epoch}")
     indices = {validator.public_key: index for index, validator in enumerate(committee.validators)}
     signers = [indices.get(key, -1) for key in certified.signers]
-    # mutant: inbox_without_quorum
     if signers != sorted(set(signers) - {-1}) or not committee.is_quorum(signers):
         return Rejection(Reason.BAD_SIGNATURE, "item.body.signers", "must be a quorum of the committee, in its order")
-    # mutant: inbox_replayed
     if (segment.first_index, segment.previous_hash) != read_inbox_position(system.get):
         return Rejection(Reason.STALE, "item.body.first_index", "does not continue the executed inbox")
     deposits = (entry.gwei for entry in map(inbox.decode_entry, segment.entries) if isinstance(entry, Deposit))

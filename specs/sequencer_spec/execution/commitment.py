@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.entry import LogEntry
@@ -13,14 +13,12 @@ from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.commitment import Commitment, ExecutionEntry, compute_batch_root
-from sequencer_spec.types.item import CheckedItem, list_leaves
+from sequencer_spec.types.item import list_leaves
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 
-def compute_commitment(
-    interpreter: Interpreter, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], parent: Digest
-) -> Commitment:
+def compute_commitment(interpreter: Interpreter, header: BlockHeader, parent: Digest) -> Commitment:
     """Return the commitment of the block that the interpreter has just applied, given the previous one's digest."""
     outcomes = sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in interpreter.decisions)
     return Commitment(
@@ -31,7 +29,7 @@ def compute_commitment(
         time_ms=header.time_ms,
         parent=parent,
         validators_hash=interpreter.epochs.committees[header.epoch].digest,
-        batch_root=compute_batch_root(list_leaves(list(items))),
+        batch_root=compute_batch_root(list_leaves(interpreter.items)),
         pending_root=compute_pending_root(interpreter),
         outcome_root=compute_root([encode(leaf) for leaf in outcomes]),
         exec_root=compute_root([encode(entry) for entry in list_execution_entries(interpreter)]),

@@ -44,6 +44,8 @@ class LogEntry:
     """The height by whose end the item is decided, which is set when it becomes pending (A8)."""
     horizons: dict[RollupId, Height] = field(default_factory=dict)
     """Per rollup: an upper bound on the deadlines of the item and its ancestors."""
+    is_forced: bool = False
+    """Whether the item came from the L1 inbox, so that it pays no fee and ignores the limits on capacity (B8)."""
     is_deferred: bool = False
     """Whether the item was still undecided after its own position."""
     held_fee: int = 0

@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from sequencer_spec.claims import ETHER, compute_sum_root
-from sequencer_spec.encoding import encode
+from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.claims import Assignment, assign_claims
 from sequencer_spec.execution.entry import LogEntry, find_parents
@@ -35,12 +35,13 @@ from sequencer_spec.execution.fees import (
     measure,
     measure_growth,
 )
+from sequencer_spec.execution.inbox import Inbox
 from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
 from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
 from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking
-from sequencer_spec.execution.vm import BlockPosition, Revert, State
+from sequencer_spec.execution.vm import BALANCE_VMS, BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.attestation import (
     ExecutorCertificate,
@@ -53,7 +54,8 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
+from sequencer_spec.types.item import CertifiedSegment, CheckedItem, SignedBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Rejection, Status
 from sequencer_spec.types.primitives import Address, Digest, Height, RollupId
 from sequencer_spec.types.staking import Accusation
@@ -98,6 +100,9 @@ class Interpreter:
         self.reserves = Reserves(genesis)
         self.epochs = Epochs(genesis)
         self.staking = Staking(genesis)
+        self.inbox = Inbox()
+        self.items: list[tuple[bytes, CheckedItem]] = []
+        """The items of the latest block, including the entries of its INBOX item (B4)."""
         self.claims: Assignment | None = None
         """The claims of the latest closing block."""
         self.bridge: State = {}
@@ -153,6 +158,8 @@ class Interpreter:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {"state_bytes": self.state_bytes, **self.reserves.entries, **self.bridge}
         state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
+        state |= self.inbox.entries
+        state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         return {key: value for key, value in state.items() if value}
@@ -180,14 +187,19 @@ class Interpreter:
     def apply_block(self, block: BlockPosition, items: Sequence[tuple[bytes, CheckedItem]]) -> list[ItemResult]:
         """Apply a block, whose items are paired with the results of their stateless checks (A3)."""
         self.begin_block(block)
-        results = [self.apply_item(index, *item) for index, item in enumerate(items)]
+        results: list[ItemResult] = []
+        for item, checked in items:
+            results.append(self.apply_item(len(results), item, checked))
+            if isinstance(checked, CertifiedSegment) and results[-1].status is Status.COMMIT:
+                for entry in checked.items:
+                    results.append(self.apply_item(len(results), *entry, is_forced=True))
         self.end_block()
         return results
 
     def begin_block(self, block: BlockPosition) -> None:
         """Start the next block."""
         self._block, self.height = block, block.height
-        self.decisions, self.decided, self.published = [], [], []
+        self.items, self.decisions, self.decided, self.published = [], [], [], []
         self.claims_root = ZERO_DIGEST
 
     def end_block(self) -> None:
@@ -220,19 +232,24 @@ class Interpreter:
             self.bridge["ether_claims"] = encode(compute_sum_root(self.claims.claims[ETHER]))
         return self.claims.root
 
-    def apply_item(self, index: int, item: bytes, checked: CheckedItem) -> ItemResult:
+    def apply_item(self, index: int, item: bytes, checked: CheckedItem, is_forced: bool = False) -> ItemResult:
         """Apply the block's next item, decide whatever it makes decidable, and return its status at that point."""
         block = self._block
         item_id = compute_item_id(item, checked)
+        self.items.append((item, checked))
         if isinstance(checked, Rejection):
             return ItemResult(index, item_id, Status.INADMISSIBLE, checked.reason.value, 0)
         if isinstance(checked, SignedBundle) and checked.bundle.is_system:
-            return self._apply_system_item(block, index, checked.bundle)
+            return self._apply_system_item(block, index, checked.bundle, is_forced)
         if isinstance(checked, SignedBundle):
-            return self._apply_bundle(block, index, checked.bundle)
+            return self._apply_bundle(block, index, checked.bundle, is_forced)
+        if isinstance(checked, ListedEntry):
+            return self._apply_entry(block, index, checked)
         if isinstance(checked, MessageDelivery):
             return self._deliver(block, index, checked)
-        if isinstance(checked, Accusation):
+        if isinstance(checked, CertifiedSegment):
+            rejection = self.inbox.admit(checked.body, self.epochs.committees[self.epochs.current], block.height)
+        elif isinstance(checked, Accusation):
             rejection = self._apply_accusation(checked)
         else:
             assert isinstance(checked, ExecutorCertificate), "this interpreter has no EVM"
@@ -240,12 +257,31 @@ class Interpreter:
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
 
-    def _apply_system_item(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
+    def _apply_entry(self, block: BlockPosition, index: int, listed: ListedEntry) -> ItemResult:
+        """Apply a deposit, a checkpoint or the freeze (B3, B5)."""
+        is_deposit, entry = listed.entry[0] == DEPOSIT, LogEntry(listed.id, index, block, {}, is_forced=True)
+        has_balances = is_deposit and self.rollups.vms.get(listed.message.destination) in BALANCE_VMS
+        if has_balances and (message := listed.message).amount:
+            entry.message, entry.access = message, {message.destination: {f"balance/eth/{message.to.hex()}": True}}
+            self.reserves.in_transit[ETHER] += message.amount
+            self._link(entry)
+            self._append(entry)
+        else:
+            self.state_bytes += self.inbox.record(listed)
+            self._decide(entry, *((Status.ABORT, "BAD_DESTINATION") if is_deposit else (Status.COMMIT, "")))
+        return self._get_result(entry, "")
+
+    def _check_payer(self, entry: LogEntry, bundle: Bundle) -> str:
+        """Set the fee to withhold, and return why the bundle is inadmissible, if it is (A3, B8)."""
+        entry.held_fee = 0 if entry.is_forced else self.accounts.compute_max_fee(bundle)
+        height = U64_MAX if entry.is_forced and bundle.valid_from == U64_MAX else entry.block.height
+        rejection = self.accounts.check_admission(bundle, height, entry.held_fee)
+        return rejection or self._check_room(entry, count_prepaid_bytes(bundle))
+
+    def _apply_system_item(self, block: BlockPosition, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
         """Withhold the fee, run the operation on the fee balances and decide at once (A27)."""
-        entry = LogEntry(bundle.id, index, block, {}, bundle)
-        entry.held_fee = self.accounts.compute_max_fee(bundle)
-        rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
-        if rejection := rejection or self._check_room(count_prepaid_bytes(bundle)):
+        entry = LogEntry(bundle.id, index, block, {}, bundle, is_forced=is_forced)
+        if rejection := self._check_payer(entry, bundle):
             return self._get_result(entry, rejection)
         self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
@@ -253,8 +289,8 @@ class Interpreter:
         reason, staking, balances, burned, exits = self._run_system_operation(block, bundle)
         growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
         growth += measure(self.bridge | exits) - measure(self.bridge)
-        state_fee = self.parameters.fee_per_state_byte * growth
-        reason = f"NO:system:{reason}" if reason else self._check_room(growth)
+        state_fee = 0 if is_forced else self.parameters.fee_per_state_byte * growth
+        reason = f"NO:system:{reason}" if reason else self._check_room(entry, growth)
         if not reason and balances[bundle.payer] < state_fee:
             reason = "STATE_UNFUNDED"
         if not reason:
@@ -306,15 +342,14 @@ class Interpreter:
         self._commit_system_change(staking, balances, burned, self._measure_system_growth(staking, balances, burned, 0))
         return ""
 
-    def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle) -> ItemResult:
-        entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle)
-        entry.held_fee = self.accounts.compute_max_fee(bundle)
-        rejection = self.accounts.check_admission(bundle, block.height, entry.held_fee)
-        rejection = rejection or self._check_room(count_prepaid_bytes(bundle))
+    def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
+        entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle, is_forced=is_forced)
+        rejection = self._check_payer(entry, bundle)
         self._link(entry)
         deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
         embedded = [leg for leg in bundle.legs if leg.rollup not in self.rollups.external]
         deposit += self.accounts.compute_state_deposit(embedded) if _must_wait(entry) else 0
+        deposit *= not is_forced
         early_abort = self._find_early_abort(entry, bundle, deposit)
         if not rejection and not early_abort:
             entry.held_fee += deposit
@@ -410,7 +445,7 @@ class Interpreter:
 
     def _check_limits(self, entry: LogEntry) -> str:
         """Enforce the per-rollup limits on unresolved items, work, data, dependency edges and joint bundles (A3)."""
-        if not _must_wait(entry):
+        if entry.is_forced or not _must_wait(entry):
             return ""
         for rollup in entry.rollups:
             others = [other for other in self.entries if rollup in other.access and not other.is_resolved(rollup)]
@@ -578,8 +613,8 @@ class Interpreter:
         if entry.message is not None:
             self.reserves.arrive(entry.message)
         elif entry.bundle is not None:
-            state_fee = self.parameters.fee_per_state_byte * max(growth, 0)
-            if reason := self._check_room(growth):
+            state_fee = 0 if entry.is_forced else self.parameters.fee_per_state_byte * max(growth, 0)
+            if reason := self._check_room(entry, growth):
                 return reason
             # The deposit of a waiting bundle always covers the fee.
             if not _must_wait(entry) and self.fee_balances[entry.bundle.payer] < state_fee:
@@ -591,14 +626,15 @@ class Interpreter:
         self.state_bytes += growth
         return ""
 
-    def _check_room(self, growth: int) -> str:
-        return "STATE_FULL" if growth > max(self.parameters.max_state_bytes - self.state_bytes, 0) else ""
+    def _check_room(self, entry: LogEntry, growth: int) -> str:
+        is_full = growth > max(self.parameters.max_state_bytes - self.state_bytes, 0)
+        return "STATE_FULL" if is_full and not entry.is_forced else ""
 
     def _compute_growth(self, entry: LogEntry) -> int:
         """Return the bytes that committing the item adds to the state that every node holds (A28)."""
         growth, writes = 0, entry.embedded_writes
         if entry.message is not None:
-            growth = DELIVERED_ID_BYTES
+            growth = 0 if entry.is_forced else DELIVERED_ID_BYTES
             writes = self.messages.compute_writes(entry.message, self.get_state(entry.message.destination, entry))
         for rollup in writes.keys() - self.rollups.external:
             state = self.get_state(rollup, entry)
@@ -611,7 +647,8 @@ class Interpreter:
         if entry.bundle is not None:
             heights = self.height - entry.block.height
             key_fee = self._compute_key_fee(entry, heights - FREE_HEIGHTS) if entry.is_deferred else 0
-            fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, heights, key_fee + entry.state_fee)
+            if not entry.is_forced:
+                fee = self.accounts.charge(entry.bundle, entry.held_fee, reason, heights, key_fee + entry.state_fee)
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
             else:

@@ -83,10 +83,10 @@ class MessageTracker:
         key = f"balance/{message.asset}/{message.to.hex()}"
         balance = destination.get(key, 0)
         assert isinstance(balance, int)
-        return {
-            message.source: {OUTBOX + message.id.hex(): 0},
-            message.destination: {key: balance + message.amount},
-        }
+        writes: dict[RollupId, dict[str, StateValue]] = {message.destination: {key: balance + message.amount}}
+        if message.source:  # A deposit has no outbox (B5).
+            writes[message.source] = {OUTBOX + message.id.hex(): 0}
+        return writes
 
     def record_root(self, rollup: RollupId, height: Height, root: Digest) -> None:
         """Store an outbox root for later deliveries to be proven against, unless the outbox is empty."""

@@ -9,7 +9,7 @@ from sequencer_spec.encoding import U64_MAX, require
 from sequencer_spec.execution.vm import OUTBOX, Exports
 from sequencer_spec.types.bundle import Bundle, OutputReference
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.primitives import RollupId
 
 
@@ -27,6 +27,10 @@ class Reserves:
                 if key.startswith(("balance/", "pool/")):
                     require(isinstance(value, int), "balances and pool reserves are amounts")
                     self.held[rollup.id, key.split("/")[1 if key.startswith("balance/") else -1]] += int(value)
+                if genesis.l1 is not None:
+                    is_account = rollup.vm == EVM_VM and key.startswith("a/") and isinstance(value, bytes)
+                    wei = int.from_bytes(bytes(value)[8:40]) if is_account else 0
+                    require(not wei and not self.held[rollup.id, "eth"], "ether comes only from the L1 (B5)")
         for _, asset in self.held:
             supply = sum(amount for (_, other), amount in self.held.items() if other == asset)
             require(len(asset) <= 16 and supply <= U64_MAX, "an asset has a short name and a supply that is a u64")

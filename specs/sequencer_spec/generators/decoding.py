@@ -18,6 +18,7 @@ from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceI
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind
+from sequencer_spec.types.inbox import SegmentVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
@@ -263,6 +264,7 @@ def _list_message_cases() -> list[Case]:
         messages.GetEpochChanges(3),
         messages.EpochChanges((change,)),
         L1Vote(0, bytes(65)),
+        SegmentVote(0, 7, HEADER.digest, SIGNATURE),
     ]
     routes = {cls: (channel, number) for channel, table in messages.MESSAGES.items() for number, cls in table.items()}
 

@@ -5,14 +5,18 @@ from typing import Any
 
 from eth_hash.auto import keccak
 
-from sequencer_spec.encoding import convert, decode_value
+from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import BASE_FEE, EvmCondition, EvmTerms, Transaction
 from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, SealedBlock
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import fill, make_transaction, to_wire
-from sequencer_spec.item_checks import check_transactions
+from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS, InboxBody, ListedEntry
+from sequencer_spec.types.item import CertifiedSegment, CheckedItem, EvmBundle
+from sequencer_spec.types.outcome import Rejection, Status
 from sequencer_spec.types.parameters import Parameters
 
 ETHER = 10**18
@@ -29,15 +33,23 @@ def _run(given: Json) -> Json:
     for block in given["blocks"]:
         time_ms, results = int(block["time_ms"]), []
         for item in block["items"]:
-            _, terms, raws = decode_value(from_hex(item))
-            status, reason = network.execute(
-                check_transactions(raws, convert(terms, EvmTerms), genesis, EVM_VM), time_ms
-            )
-            results.append({"status": status.name, "reason": reason})
+            outcomes = _execute(network, check_item(from_hex(item), genesis), time_ms)
+            results += [{"status": status.name, "reason": reason} for status, reason in outcomes]
         sealed = [_describe_block(key, network.rollups[key], each) for key, each in network.end_block(time_ms).items()]
         system = {key: str(value) for key, value in network.system.items()}
         reports.append({"results": results, "system": system, "sealed": sealed})
     return {"blocks": reports}
+
+
+def _execute(network: EvmNetwork, item: CheckedItem, time_ms: int, is_forced: bool = False) -> list[tuple[Status, str]]:
+    if isinstance(item, CertifiedSegment):
+        return [(Status.COMMIT, ""), *(_execute(network, each, time_ms, is_forced=True)[0] for _, each in item.items)]
+    if isinstance(item, Rejection):
+        return [(Status.INADMISSIBLE, item.reason.value)]
+    if isinstance(item, ListedEntry):
+        return [network.deposit(item)]
+    assert isinstance(item, EvmBundle)
+    return [network.execute(item, time_ms, is_forced)]
 
 
 def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
@@ -101,6 +113,23 @@ def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]
     return Case(name, rules, given, "A" in statuses or "I" in statuses)
 
 
+def _make_inbox_case() -> Case:
+    genesis = _make_genesis(evm_gas_burst=1, evm_gas_per_second=1, max_state_bytes=1)
+    genesis = add_l1(replace(genesis, rollups=tuple(replace(each, state=()) for each in genesis.rollups)))
+    marked = make_transaction(nonce=2, gas=30_000, access_list=((FORCED_ONLY_ADDRESS, ()),))
+    legs = [make_transaction(), make_transaction(nonce=1), marked, make_transaction(nonce=3, gas=500_001)]
+    items = [encode((7, EvmTerms(0), [samples.sign_as_sender(leg).raw])) for leg in legs]
+    first = InboxBody(0, 0, bytes(32), (deposit(samples.EVM, ALICE, 10**9),), ())
+    second = InboxBody(0, 1, first.inbox_hash, tuple(map(force, items[1:])), ())
+    blocks = [[certify(genesis.chain_id, first, ["v0"])], [*items[:3], certify(genesis.chain_id, second, ["v0"])]]
+    listed = [
+        {"time_ms": str(genesis.time_ms + time), "items": list(map(to_hex, block))}
+        for time, block in enumerate(blocks, 1)
+    ]
+    name = "A deposit seals a block, and forced transactions ignore the gas budget and a full state"
+    return Case(name, "B5.2 B8.3 B8.4 B8.6", {"genesis": to_wire(genesis), "blocks": listed}, True)
+
+
 def _list_cases() -> list[Case]:
     one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
     tipped = replace(one, priority_fee=3 * BASE_FEE, max_fee=3 * BASE_FEE)
@@ -115,6 +144,7 @@ def _list_cases() -> list[Case]:
     payments = [_send(replace(one, nonce=nonce)) for nonce in range(4)]
     aborted = "A32.2 A32.4 A32.5 A32.6"
     return [
+        _make_inbox_case(),
         _make_case(
             "Transfers of each type burn the base fee and pay the capped priority fee",
             "A32.3 A33.1 A33.2 A34.1",
@@ -227,7 +257,8 @@ HANDLERS = [
     Handler(
         "evm_transfers",
         """Execute ether transfers on a network of embedded EVM rollups (A31-A34). No transaction runs any code.
-        Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded, all passing A29)}]} from height 1.
+        Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded)}]} from height 1.
+        Each item passes A29 or is an admissible INBOX item, whose entries follow it in results (B4).
         Output: {blocks: [{results, system, sealed}]}.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
         system has the decimal values of the system keys gas/debt, gas/time and state_bytes, with 0 for an absent key.

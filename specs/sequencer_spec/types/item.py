@@ -10,6 +10,7 @@ from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.commitment import EnvelopeLeaf, LegLeaf
 from sequencer_spec.types.cross_rollup import DELIVER_KIND, MessageDelivery
+from sequencer_spec.types.inbox import InboxBody, InboxItem, ListedEntry
 from sequencer_spec.types.outcome import Rejection
 from sequencer_spec.types.primitives import MAX_LEGS, SYSTEM_NAMESPACE, Digest, RollupId, Signature
 from sequencer_spec.types.staking import ACCUSATION_KIND, Accusation
@@ -41,7 +42,18 @@ class EvmBundle:
     rollups: tuple[RollupId, ...]
 
 
-CheckedItem: TypeAlias = SignedBundle | EvmBundle | ExecutorCertificate | MessageDelivery | Accusation | Rejection
+CheckedEntry: TypeAlias = SignedBundle | EvmBundle | ListedEntry | Rejection
+
+
+@dataclass(frozen=True)
+class CertifiedSegment:
+    """An INBOX item with valid signatures, and the items that follow it if it is admitted (B4)."""
+
+    body: InboxBody
+    items: tuple[tuple[bytes, CheckedEntry], ...]
+
+
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | Accusation | CertifiedSegment
 """The result of the stateless checks."""
 
 
@@ -58,6 +70,10 @@ def get_item_kind(checked: CheckedItem) -> int:
             return DELIVER_KIND
         case Accusation():
             return ACCUSATION_KIND
+        case CertifiedSegment():
+            return InboxItem.KIND
+        case ListedEntry():
+            return DELIVER_KIND if checked.has_leg else SYSTEM_ITEM_KIND
         case Rejection():
             return INVALID_ITEM_KIND
 
@@ -71,6 +87,8 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
             return compute_evm_item_id(terms, transactions)
         case MessageDelivery(message):
             return message.id
+        case ListedEntry():
+            return checked.id
         case _:
             return hash_tagged(Tag.ITEM, item)
 
@@ -84,6 +102,8 @@ def list_legs(checked: CheckedItem) -> list[tuple[RollupId, Digest]]:
             return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
         case MessageDelivery(message):
             return [(rollup, hash_tagged(Tag.LEG, encode(message))) for rollup in (message.destination, message.source)]
+        case ListedEntry(has_leg=True):
+            return [(checked.message.destination, checked.id)]
         case _:
             return []
 

@@ -28,6 +28,7 @@ EXPECTED_ERRORS = {
     "seq_sendTransaction": -32003,
     "seq_sendBundle": -32003,
     "seq_subscribe": -32004,
+    "seq_bridgeStatus": -32004,
     "seq_getClaims": -32001,
     "seq_getSolvency": -32001,
 }

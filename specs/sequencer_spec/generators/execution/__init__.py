@@ -7,6 +7,7 @@ from sequencer_spec.generators.execution import (
     epochs,
     executors,
     genesis,
+    inbox,
     operations,
     outcomes,
     staking,
@@ -38,6 +39,7 @@ HANDLERS = [
         ("fees", "Fees, state growth and system items.", accounting.FEES),
         ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
+        ("inbox", "Segments of the L1 inbox, deposits and forced items.", inbox.INBOX),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     )
 ] + [

@@ -8,6 +8,7 @@ from dataclasses import replace
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.generators.case import Case, to_hex
 from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, balance, make_genesis, make_rollup
+from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import list_validators
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import StateValue
@@ -44,6 +45,8 @@ def list_cases() -> Iterator[Case]:
         ("a pool reserve that holds bytes is invalid", "A19.5", _add_rollup({"pool/eth-usd/eth": b"1"}), False),
         ("an asset of 17 characters is invalid", "A19.5", _add_rollup({balance(BOB, "a" * 17): 1}), False),
         ("a key under outbox/ is invalid", "A19.5", _add_rollup({"outbox/00": b"1"}), False),
+        ("a network with an L1 and no ether is valid", "B5.4", make_genesis(has_l1=True), True),
+        ("a network with an L1 and ether is invalid", "B5.4", add_l1(make_genesis()), False),
         ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
     ):
         yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)

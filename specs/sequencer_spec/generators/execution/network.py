@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import get_key, list_executors, list_validators
 from sequencer_spec.signatures import SCHEME
 from sequencer_spec.types.genesis import Genesis, Rollup, RollupKind
@@ -47,12 +48,21 @@ def make_genesis(
     has_executors: bool = False,
     fee_balances: Mapping[bytes, int] | None = None,
     room: int | None = None,
+    has_l1: bool = False,
     **parameters: Any,
 ) -> Genesis:
-    """Return a genesis at time 0 with one validator, so the grace period is 6 heights. `room` is that of A28."""
+    """Return a genesis at time 0 with one validator, so the grace period is 6 heights. `room` is that of A28.
+
+    With an L1, it has four validators and no ether.
+    """
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
     genesis = Genesis("execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters))
+    if has_l1:
+        rollups = tuple(
+            replace(each, state=tuple(pair for pair in each.state if "eth" not in pair[0])) for each in rollups
+        )
+        genesis = add_l1(replace(genesis, validators=list_validators(1, 1, 1, 1), rollups=rollups))
     if room is None:
         return genesis
     return replace(

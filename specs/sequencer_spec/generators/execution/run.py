@@ -37,6 +37,7 @@ DESCRIPTION = """
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
     since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the genesis or `system`.
     - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
+    The entries of an admitted INBOX item follow it in this list (B4).
     - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
     - `pending`: the `id` and `deadline` of the elements under the pending root, in log order.
     - `published`: the `rollup`, `signer` and `entry` of the data entries since, by rollup id and then in order (A23).
@@ -64,7 +65,7 @@ class Chain:
     def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
         self.interpreter = Interpreter(genesis)
         self.header = genesis.header
-        self.commitment = compute_commitment(self.interpreter, self.header, [], ZERO_DIGEST)
+        self.commitment = compute_commitment(self.interpreter, self.header, ZERO_DIGEST)
         self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
         self.executor = None if executes is None else Executor(self.interpreter, executes)
 
@@ -85,9 +86,9 @@ class Chain:
         checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
         position = BlockPosition(height, self.header.time_ms, self.header.is_closing)
         results = self.interpreter.apply_block(position, checked)
-        self.commitment = compute_commitment(self.interpreter, self.header, checked, self.commitment.digest)
+        self.commitment = compute_commitment(self.interpreter, self.header, self.commitment.digest)
         if self.executor is not None:
-            admitted = [checked[result.index][1] for result in results if result.status is Status.COMMIT]
+            admitted = [self.interpreter.items[result.index][1] for result in results if result.status is Status.COMMIT]
             self.executor.audit_block(each for each in admitted if isinstance(each, ExecutorCertificate))
         return results
 

@@ -7,6 +7,7 @@ the outcome that its author expects, so generation fails if a case does not show
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import astuple, replace
 from fnmatch import fnmatchcase
 from itertools import groupby
@@ -33,8 +34,9 @@ from sequencer_spec.generators.execution.network import (
     make_genesis,
 )
 from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS
+from sequencer_spec.generators.inbox import certify, force
 from sequencer_spec.generators.samples import get_seed
-from sequencer_spec.item_checks import check_item
+from sequencer_spec.item_checks import check_forced_item, check_item
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import (
@@ -51,7 +53,8 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.bundle import AccessMode, Argument, Bundle, Condition, Leg, Operation, OutputReference
 from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.item import SignedBundle
+from sequencer_spec.types.inbox import DEPOSIT, InboxBody, ListedEntry
+from sequencer_spec.types.item import CheckedItem, SignedBundle
 from sequencer_spec.types.outcome import ItemResult, Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId
 
@@ -114,6 +117,7 @@ class Scenario:
         self._outcomes: dict[Digest, tuple[str, Height]] = {}
         self._false_verdicts: set[tuple[Digest, RollupId]] = set()
         self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
+        self._segment: list[tuple[bytes, str]] | None = None
         self._roots: dict[Height, RootAttestation] = {}
 
     def advance(self, blocks: int = 1, restart: bool = False) -> None:
@@ -151,9 +155,37 @@ class Scenario:
 
     def add(self, item: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
         """Add any bytes as an item."""
-        items = self.blocks[-1]["items"]
-        result = self._interpreter.apply_item(len(items), item, check_item(item, self.genesis))
-        items.append({"text": text, "bytes": to_hex(item)})
+        if self._segment is not None:
+            self._segment.append((force(item), f"forced {text}"))
+            return self._apply(item, check_forced_item(item, self.genesis), text, expect, at)
+        self.blocks[-1]["items"].append({"text": text, "bytes": to_hex(item)})
+        return self._apply(item, check_item(item, self.genesis), text, expect, at)
+
+    @contextmanager
+    def segment(self) -> Iterator[None]:
+        """Add an INBOX item that holds the entries, and forces the items, that are added meanwhile."""
+        self._segment = entries = list[tuple[bytes, str]]()
+        yield
+        self._segment = None
+        self.add(self.certify_segment([entry for entry, _ in entries]), " | ".join(text for _, text in entries))
+
+    def entry(self, entry: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
+        """Add a deposit, a checkpoint or the freeze to the open segment."""
+        assert self._segment is not None
+        listed = ListedEntry(self._interpreter.inbox.count + len(self._segment), entry, entry[0] == DEPOSIT)
+        self._segment.append((entry, text))
+        return self._apply(entry, listed, text, expect, at)
+
+    def certify_segment(
+        self, entries: Sequence[bytes], signers: Sequence[str] = ("v0", "v1", "v3"), **changes: Any
+    ) -> bytes:
+        """Return an INBOX item, which is the next one unless `changes` alter its body."""
+        inbox = self._interpreter.inbox
+        body = InboxBody(self._interpreter.epochs.current, inbox.count, inbox.hash, tuple(entries), ())
+        return certify(self.genesis.chain_id, replace(body, **changes), signers)
+
+    def _apply(self, item: bytes, checked: CheckedItem, text: str, expect: str, at: Height | None) -> Digest:
+        result = self._interpreter.apply_item(len(self._interpreter.items), item, checked, self._segment is not None)
         self._items[result.item_id] = item, text
         self._entries |= {entry.item_id: entry for entry in self._interpreter.entries + self._interpreter.decided}
         self._expected.append((result, expect, at))

@@ -1,0 +1,83 @@
+"""Vectors for the hash chain and the segments of the L1 inbox (B3, B4)."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, get_key, get_seed
+from sequencer_spec.signatures import sign
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.inbox import InboxBody, InboxItem, cut_segments
+from sequencer_spec.types.l1 import L1Config
+from sequencer_spec.types.primitives import Digest
+
+SENDER = b"\x51" * 20
+FREEZE = b"\4"
+
+
+def deposit(rollup: int, recipient: bytes, gwei: int) -> bytes:
+    """Return the entry of a deposit."""
+    return b"\1" + SENDER + rollup.to_bytes(4) + recipient.rjust(32, b"\0") + gwei.to_bytes(8)
+
+
+def force(item: bytes) -> bytes:
+    """Return the entry of a forced item."""
+    return b"\2" + SENDER + item
+
+
+def checkpoint(epoch: int, height: int) -> bytes:
+    """Return the entry of an accepted checkpoint."""
+    return b"\3" + epoch.to_bytes(8) + height.to_bytes(8)
+
+
+def add_l1(genesis: Genesis) -> Genesis:
+    """Return the genesis with a contract, and with L1 addresses for its validators."""
+    validators = [replace(each, l1_address=bytes([number]) * 20) for number, each in enumerate(genesis.validators, 1)]
+    return replace(genesis, validators=tuple(validators), l1=L1Config(1, b"\xc0" * 20))
+
+
+def certify(chain_id: Digest, body: InboxBody, names: Sequence[str]) -> bytes:
+    """Return the INBOX item that the named keys have signed."""
+    body = replace(body, signers=tuple(map(get_key, names)))
+    return encode(InboxItem(body, tuple(sign(get_seed(name), body.compute_signing_bytes(chain_id)) for name in names)))
+
+
+def _run(given: Json) -> Json:
+    entries = [
+        from_hex(each["bytes"]).ljust(each["length"], b"\0") for each in given["entries"] for _ in range(each["count"])
+    ]
+    index, inbox_hash, segments = int(given["first_index"]), from_hex(given["previous_hash"]), []
+    for segment in cut_segments(entries):
+        body = InboxBody(int(given["epoch"]), index, inbox_hash, tuple(segment), ())
+        index, inbox_hash = index + len(segment), body.inbox_hash
+        message = to_hex(body.compute_signing_bytes(from_hex(given["chain_id"])))
+        segments.append({"count": len(segment), "inbox_hash": to_hex(inbox_hash), "signing_bytes": message})
+    return {"segments": segments}
+
+
+def _list_cases() -> Iterator[Case]:
+    paid, small, large = (deposit(1, fill(2), 5), 65), (force(b"x"), 22), (force(b"x"), 4_117)
+    for name, runs in (
+        ("One entry of each kind", [(paid, 1), (small, 1), ((checkpoint(0, 9), 17), 1), ((FREEZE, 1), 1)]),
+        ("A segment has at most 64 entries", [(paid, 129)]),
+        ("A segment has at most 16 forced items", [(small, 16), (paid, 2), (small, 1)]),
+        ("A segment may have 49,152 bytes", [(large, 11), ((force(b"x"), 3_865), 1), (paid, 1)]),
+        ("A segment may not have 49,153 bytes", [(large, 11), ((force(b"x"), 3_866), 1), (paid, 1)]),
+    ):
+        entries = [{"bytes": to_hex(entry), "length": length, "count": count} for (entry, length), count in runs]
+        start = {"chain_id": to_hex(fill(1)), "epoch": "2", "first_index": "7", "previous_hash": to_hex(fill(3))}
+        yield Case(name, "B3.1 B4.2 B4.3", start | {"entries": entries}, False)
+
+
+HANDLERS = [
+    Handler(
+        "inbox_segments",
+        """Cut the inbox entries of one L1 block into segments (B3, B4).
+        Input: {chain_id, epoch (decimal), first_index (decimal), previous_hash, entries}. Each element of entries
+        stands for `count` copies of `bytes`, padded with zeros on the right to `length`.
+        Output: {segments: [{count, inbox_hash (after the segment), signing_bytes}]}.""",
+        _run,
+        _list_cases,
+    )
+]

@@ -1,0 +1,45 @@
+"""`seq_bridgeStatus` and the finality of receipts (B3)."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import LocalError
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import NotFinalError
+from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Entry, Freeze, encode_inbox_item
+from sequencer.types.item import check_item
+from tests.integration.rpc.conftest import serve
+from tests.support.inbox import L1_SENDER, add_l1, make_next_segment
+from tests.support.rpc_backend import BOB, VALIDATORS, InMemoryBackend, make_genesis, make_transfer
+
+
+def execute_entries(node: InMemoryBackend, *entries: Entry) -> None:
+    segment = make_next_segment(node.engine, *entries)
+    message = segment.compute_signing_bytes(node.genesis.chain_id, 0)
+    item = encode_inbox_item(segment, 0, [(each.public_key, each.sign(message)) for each in VALIDATORS])
+    node.pending.append((item, check_item(item, node.genesis.item_rules, verify_ed25519)))
+    node.advance()
+
+
+async def test_B3_receipt_is_anchored_once_a_checkpoint_covers_its_decision(nursery: trio.Nursery) -> None:
+    node = InMemoryBackend(add_l1(make_genesis()))
+    server, bundles = await serve(nursery, node), [make_transfer(node.genesis, sequence) for sequence in range(2)]
+    for bundle in bundles:
+        await node.submit_items((bundle.item_bytes,))
+        node.advance()
+    async with Client(server.url, node.genesis) as client:
+        assert (await client.get_receipt(bundles[0].id)).finality == "certified"
+        execute_entries(node, Deposit(L1_SENDER, 1, BOB.public_key, 5), AcceptedCheckpoint(0, 1))
+        assert [(await client.get_receipt(each.id)).finality for each in bundles] == ["anchored", "certified"]
+        assert (await client.wait_for_anchored(bundles[0].id, 60)).decided_height == 1
+        with pytest.raises(NotFinalError):
+            await client.wait_for_anchored(bundles[1].id, 0.3)
+        execute_entries(node, Freeze())
+        with pytest.raises(LocalError, match="frozen"):
+            await client.wait_for_anchored(bundles[1].id, 60)
+        status = await client.get_bridge_status()
+    await server.result("seq_bridgeStatus")
+    assert (status.inbox_count, status.ether_deposited, status.anchored_height, status.is_frozen) == (3, 5, 1, True)
