@@ -14,6 +14,7 @@ from typer import Argument, Option
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
 from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import is_ethereum_address
+from sequencer.cli.light import Trust
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.devnet.ready import read_published
 from sequencer.errors import LocalError
@@ -59,6 +60,7 @@ def deposit(
     passphrase_file: PassphraseFile = None,
     l1: L1Url = None,
     genesis: GenesisFile = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -84,7 +86,7 @@ def deposit(
             record = await bridge.deposit(key, rollup, wallet.accounts.get(to) or wallet.get_address(to), gwei)
         return await _follow_entry(bridge, record, wait)
 
-    _run(run, url, l1, genesis, as_json)
+    _run(run, url, l1, genesis, as_json, trust)
 
 
 @app.command()
@@ -100,6 +102,7 @@ def withdraw(
     passphrase_file: PassphraseFile = None,
     l1: L1Url = None,
     genesis: GenesisFile = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -133,7 +136,7 @@ def withdraw(
                 return {"status": "pending", "height": height}
         return _describe_payment(payee, await bridge.collect(key, payee))
 
-    _run(run, url, l1, genesis, as_json)
+    _run(run, url, l1, genesis, as_json, trust)
 
 
 @app.command()
@@ -147,6 +150,7 @@ def force(
     passphrase_file: PassphraseFile = None,
     l1: L1Url = None,
     genesis: GenesisFile = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -175,7 +179,7 @@ def force(
         record = await bridge.force(_choose_key(bridge, private_key), await read(bridge))
         return await _follow_entry(bridge, record, wait)
 
-    _run(run, url, l1, genesis, as_json)
+    _run(run, url, l1, genesis, as_json, trust)
 
 
 @app.command()
@@ -363,10 +367,12 @@ def _run(
     l1_url: str | None,
     genesis_file: Path | None,
     as_json: bool,
+    trust: str | None = None,
 ) -> None:
     """Run `action` and print its result. With a genesis file or a devnet, no node has to answer."""
     import trio
 
+    from sequencer.light import TrustedEpoch
     from sequencer.node.home import read_genesis
     from sequencer.sdk.bridge import Bridge, L1Client
     from sequencer.sdk.client import Client
@@ -382,7 +388,8 @@ def _run(
     genesis = read_genesis(genesis_file) if genesis_file else None
 
     async def run() -> Mapping[str, object]:
-        async with Client(nodes if is_devnet else resolve_url(url), genesis) as client, L1Client(l1_url) as l1:
+        urls, start = nodes if is_devnet else resolve_url(url), TrustedEpoch.parse(trust) if trust else None
+        async with Client(urls, genesis, trust=start) as client, L1Client(l1_url) as l1:
             if genesis is None:
                 await client.fetch_genesis()
             return await action(await Bridge.connect(client, l1))

@@ -115,7 +115,7 @@ def devnet(
             prepare_directory,
             resume,
         )
-        from sequencer.devnet.l1 import STATE_FILE, L1Access, open_l1, settle_devnet
+        from sequencer.devnet.l1 import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
         from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
         from sequencer.devnet.process import fork_node
         from sequencer.devnet.rollups import DEFAULT_ROLLUPS
@@ -170,6 +170,7 @@ def devnet(
             if config.l1 is None:
                 return run(network, options, None)
             if network is not None:
+                check_settlement(network.genesis, freeze_delay)
                 prepare_directory(directory)  # This must fail before anything is deployed.
             state = directory / STATE_FILE if home else None
             with open_l1(config.l1, key, state, DEFAULT_PORT if port is None else None) as access:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from sequencer.sdk.finality import FinalBlock
 from sequencer.types.attestation import AttestationKind
+from sequencer.types.item import ItemKind
 from sequencer.types.leaves import decode_leg_leaf, get_envelope_kind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
@@ -25,8 +26,8 @@ MAX_DESCRIBED_LEGS = 32
 """Bundles are described only in blocks with at most this many legs, because that takes an extra request."""
 MAX_REASON_LENGTH = 60
 MAX_PENDING_BUNDLES = 4_096
-CERTIFICATE_KINDS = frozenset(AttestationKind)
-"""Item kinds that executors submit. They are counted separately from transactions."""
+CERTIFICATE_KINDS = frozenset((*AttestationKind, ItemKind.INBOX))
+"""Item kinds that executors or validators certify. They are counted separately from transactions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +44,7 @@ class BlockSummary:
     pending: int
     """Bundles ordered in this block that await an external rollup's verdict."""
     certificates: int
-    """Executor certificates (verdicts, roots and heartbeats) that took effect."""
+    """Executor certificates (verdicts, roots and heartbeats) and segments of the L1 inbox that took effect."""
     bundles: tuple[str, ...]
     """Short descriptions of multi-leg bundles decided in this block. Under load, most or all are omitted."""
 

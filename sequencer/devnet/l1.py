@@ -72,25 +72,26 @@ async def _make_rich(access: L1Access) -> None:
         await l1.call("anvil_setBalance", [get_address(access.key), hex(2**64 * WEI_PER_GWEI)])
 
 
-async def deploy_contract(
-    network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, recovery_address: bytes
-) -> NetworkSpec:
-    """Deploy the contract, and return the network with a genesis that names it.
-
-    Raises:
-        LocalError: The genesis cannot have an L1. Nothing has been sent then.
-    """
-    genesis, delay = network.genesis, freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
+def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None:
+    """Raise `LocalError` unless the genesis can have an L1 with this freeze delay. None is the default delay."""
+    delay = freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
     if 1000 * delay < (minimum := MIN_FREEZE_EPOCHS * genesis.parameters.epoch_ms):
         problem = f"a working network could be frozen after {delay} s"
         raise DevnetError(f"--freeze-delay: {problem}; allow at least {minimum / 1000:g} s, or shorten epochs", "usage")
-    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
-    genesis = structs.replace(genesis, rollups=rollups, l1=L1Config(1, bytes(20)))
-    genesis.verify()
-    verify_genesis_assets(genesis)
+    settled = structs.replace(genesis, l1=L1Config(1, bytes(20)))
+    settled.verify()
+    verify_genesis_assets(settled)
+
+
+async def deploy_contract(
+    network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, recovery_address: bytes
+) -> NetworkSpec:
+    """Deploy the contract, and return the network with a genesis that names it. Call `check_settlement` first."""
+    genesis, delay = network.genesis, freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
     async with L1Client(access.url) as l1:
         contract = await SettlementContract.deploy(l1, access.key, genesis.get_committee(0).validators, delay)
-    return replace(network, genesis=structs.replace(genesis, l1=contract.config))
+    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
+    return replace(network, genesis=structs.replace(genesis, rollups=rollups, l1=contract.config))
 
 
 async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None) -> NetworkSpec:

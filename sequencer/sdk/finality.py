@@ -25,7 +25,7 @@ from sequencer.types.item import ItemKind
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
-_WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT, ItemKind.ACCUSATION)
+_WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT, ItemKind.ACCUSATION, ItemKind.INBOX)
 """The kinds of item that take effect without adding a leaf to the outcome tree."""
 MAX_UNCERTIFIED_BLOCKS = 4_096
 MAX_UNCERTIFIED_BYTES = 256 << 20

@@ -6,6 +6,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", TOOL_PATH)
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("bridge")))
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         with make_devnet() as devnet:
             yield Story(devnet, print)
 
@@ -84,6 +86,11 @@ async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_d
         assert await EvmClient(bridge.client).get_balance("evm-a", victim) == ONE_ETHER * WEI_PER_GWEI
         await bridge.client.wait_for_anchored(receipt.bundle_id, WAIT_SECONDS)
         assert (await bridge.client.get_receipt(receipt.bundle_id)).finality == "anchored"
+        async with aclosing(bridge.client.follow_final(1)) as blocks:
+            async for block in blocks:
+                if block.height == receipt.height:
+                    assert receipt.bundle_id in [each.item_id for each in block.transactions]
+                    break
 
 
 def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 import trio
 from msgspec.structs import replace
 
+from sequencer.cli.main import main
 from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.devnet.anvil import Anvil, run_l1_anvil
 from sequencer.devnet.evm_genesis import derive_key
@@ -16,6 +18,7 @@ from sequencer.errors import SequencerError, VerificationError
 from sequencer.ethereum.hashing import keccak
 from sequencer.ethereum.signatures import sign_digest
 from sequencer.ethereum.transaction import get_address
+from sequencer.node.home import read_home
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import PostedCheckpoint, Relayer
@@ -33,7 +36,7 @@ from sequencer.types.inbox import (
     Freeze,
     extend_inbox_hash,
 )
-from sequencer.types.l1 import BridgeState, encode_l1_checkpoint
+from sequencer.types.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
 from sequencer.types.signing import encode_signers
 from tests.support.tools import TOOL_PATH, needs_foundry
 
@@ -146,6 +149,26 @@ async def test_connect_refuses_another_chain_and_other_code(network: Network) ->
         with pytest.raises(VerificationError) as refusal:
             await SettlementContract.connect(l1, wrong)
         assert refusal.value.check == check
+
+
+async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_invalid(
+    network: Network, anvil: Anvil, tmp_path: Path
+) -> None:
+    l1, directory = network.contract.l1, tmp_path / "net"
+    command = ["init", "--home", str(directory), "--validators", "a=10.0.0.1:21500,b=10.0.0.2:21500", "--l1", anvil.url]
+    command += ["--l1-key", KEY.hex(), "--recovery-address", "0x" + SENDER.hex()]
+    balance = await l1.get_balance(SENDER)
+    for invalid in (["--freeze-delay", "3600"], ["--alloc", "0x" + SENDER.hex()]):
+        assert await trio.to_thread.run_sync(main, command + invalid) == 2
+    assert (await l1.get_balance(SENDER), directory.exists()) == (balance, False)
+
+    assert await trio.to_thread.run_sync(main, [*command, "--freeze-delay", "86400"]) == 0
+    home = read_home(directory / "a")
+    contract = await SettlementContract.connect(l1, home.genesis.l1)
+    validators = home.genesis.get_committee(0).validators
+    assert await contract.read("committeeHash()(bytes32)") == compute_l1_committee_hash(validators)
+    assert (await contract.read("freezeDelay()(uint64)"), home.config.l1.url) == (86_400, anvil.url)
+    assert {rollup.recovery_address for rollup in home.genesis.rollups} == {SENDER}
 
 
 async def test_relayer_posts_in_order_and_again_after_a_reorganization(network: Network) -> None:
