@@ -37,11 +37,11 @@ async def connect_byzantine(cluster: NodeCluster, nursery: trio.Nursery) -> Netw
     return network
 
 
-def sign_vote(cluster: NodeCluster, kind: VoteKind, view: int, digest: bytes) -> bytes:
+def sign_vote(cluster: NodeCluster, kind: VoteKind, epoch: int, view: int, digest: bytes) -> bytes:
     """Return an encoded vote signed by val3."""
     key = read_home(cluster.get_home(BYZANTINE)).keys.key_sets[0].consensus
-    message = compute_signing_bytes(cluster.genesis.chain_id, 0, SignatureKind(kind), view, digest)
-    return encode_message(Vote(kind, 0, view, digest, Ed25519Signer(key).sign(message)))
+    message = compute_signing_bytes(cluster.genesis.chain_id, epoch, SignatureKind(kind), view, digest)
+    return encode_message(Vote(kind, epoch, view, digest, Ed25519Signer(key).sign(message)))
 
 
 async def wait_for_evidence(cluster: NodeCluster, name: str) -> Any:
@@ -70,8 +70,9 @@ async def test_X3_evidence_reaches_all_nodes_survives_a_restart_and_verifies_off
     await cluster.wait_for_height(2, *HONEST)
     async with cluster.nodes["val0"].client as client:
         view = (await client.get_status()).view + VIEW_AHEAD
+        epoch = (await client.call("seq_validators", {}))["epoch"]
     for kind, digest in ((VoteKind.NULLIFY, ZERO_DIGEST), (VoteKind.FINALIZE, bytes(31) + b"1")):
-        assert network.send("val0", "votes", sign_vote(cluster, kind, view, digest))
+        assert network.send("val0", "votes", sign_vote(cluster, kind, epoch, view, digest))
 
     served = {name: await wait_for_evidence(cluster, name) for name in (*HONEST, FULL)}
 

@@ -38,7 +38,7 @@ async def wait_until_serving(cluster: NodeCluster, observer: str, homes: Collect
             while True:
                 if keys <= {each["public_key"] for each in (await client.call("seq_validators", {}))["validators"]}:
                     return
-                await trio.sleep(0.1)
+                await cluster.wait_for_height(await cluster.get_height(observer) + 1, observer, seconds=MAX_SECONDS)
 
 
 async def replace_home(cluster: NodeCluster, name: str) -> Home:
