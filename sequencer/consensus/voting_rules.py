@@ -152,6 +152,7 @@ def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: i
     # mutant: closing_flag_unchecked
     if header.flags & ~FLAG_OPTIMISTIC != compute_flags(parent, header.time_ms, closing_time_ms):
         return Reject("E3")
+    # mutant: suffix_batches_accepted
     return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()
 
 

@@ -496,10 +496,9 @@ class Replica:
                 self._consensus.on_vote(index, vote, now)
             self._lanes.on_hello(index, hello.have)
             self._components.confirm_lane(index, hello.have)
+            # A peer that has just entered this epoch has dropped the epoch's messages so far.
             # mutant: late_peer_not_greeted
-            if (
-                earlier is not None and earlier.epoch < hello.epoch
-            ):  # The peer has dropped this epoch's messages so far.
+            if earlier is not None and earlier.epoch < hello.epoch:
                 self._greet(peer, effects)
         self._components.peers[peer] = hello
 

@@ -31,16 +31,20 @@ from sequencer.types.effects import (
     InstallSnapshot,
     LoadBatches,
     LoadBlocks,
+    LoadEpochChanges,
     LoadSnapshot,
     LoadSnapshotChunk,
     PersistBatch,
     PersistBlock,
+    PersistEpoch,
+    PersistEpochChange,
     SaveSnapshot,
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.types.events import SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.types.epoch_change import EpochChange
+from sequencer.types.events import EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Digest
 from sequencer.types.recovery import RecoveredState, VoteRecord
@@ -114,6 +118,10 @@ class RealStore(SimulatedStore):
                 return StoreCommitmentCertificate(record)
             case SimulatedSnapshot(header, state, commitment):
                 return self.installs.pop(header.digest, None) or SaveSnapshot(header, state, commitment)
+            case EpochChange():
+                return PersistEpochChange(record)
+            case PersistEpoch():
+                return record
             case _:
                 return StoreEvidence(record)
 
@@ -136,6 +144,9 @@ class RealStore(SimulatedStore):
 
     def load_batches(self, effect: LoadBatches) -> tuple[Batch, ...]:
         return self.real.load_batches(effect).batches
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        return self.real.load_epoch_changes(effect)
 
     def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
         return self.real.load_snapshot(effect)

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.simulation.reference import translate
 from sequencer.simulation.runtime.node import Observer
 from sequencer.types.batch import Batch
 from sequencer.types.block import FLAG_CLOSING, FLAG_SUFFIX, BlockHeader, FinalizedBlock
@@ -58,8 +59,8 @@ class EpochHistory(Observer):
         """The header in view 0, from which the epoch starts."""
         self.node_committee = committee
         """The committee as the nodes represent it."""
-        validators = tuple(spec.Validator(each.name, each.public_key, each.power) for each in committee.validators)
-        self.committee = spec.Committee(committee.epoch, validators, committee.seed)
+        validators = tuple(translate(each, spec.Validator) for each in committee.validators)
+        self.committee = spec.make_committee(run.genesis.chain_id, committee.epoch, validators)
         """The specification's thresholds and leader schedule, which are independent of the node's."""
         self.public_keys = tuple(each.public_key for each in committee.validators)
         self.nodes = tuple(run.owners[key] for key in self.public_keys)

@@ -360,6 +360,26 @@ _RESERVES = (
     ),
 )
 
+_WITH_EPOCHS = SimulationOptions(epochs="always")
+_EPOCHS = (
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader")),
+    Mutant("suffix_executed", "E4", ALWAYS, options=_WITH_EPOCHS),
+    Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
+    Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
+    Mutant("unordered_items_dropped", "E5", NEVER, killed_by=("I22",), options=_WITH_EPOCHS),
+    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS),
+    Mutant(
+        "other_epoch_accepted",
+        "E6",
+        Edit("$CURRENT if $_ else $_", "$CURRENT"),
+        killed_by=("C1",),
+        options=_WITH_EPOCHS,
+    ),
+    Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger")),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -367,6 +387,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "execution": _EXECUTION,
     "evidence": _EVIDENCE,
     "reserves": _RESERVES,
+    "epochs": _EPOCHS,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
