@@ -35,6 +35,8 @@ SIMULATION_PARAMETERS = Parameters(
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
 """Even the longest leaves time for three epoch changes after the faults have ended."""
+UNBONDING_MS = 30_000
+"""Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
 
 
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:

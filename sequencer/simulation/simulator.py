@@ -13,9 +13,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache, partial
 
+from p2p.addresses import encode_peer_id
 from sequencer.crypto.signatures import SCHEME
 from sequencer.replica.config import ReplicaConfig
-from sequencer.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, GenesisAllocation
+from sequencer.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, FEE_BALANCE, GenesisAllocation
 from sequencer.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.simulation.byzantine.node import ByzantineNode
 from sequencer.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
@@ -33,6 +34,7 @@ from sequencer.simulation.checkers.execution import AtomicityChecker, ExecutionC
 from sequencer.simulation.checkers.history import RunHistory, Violation
 from sequencer.simulation.checkers.monitors import make_monitors
 from sequencer.simulation.checkers.progress import BanChecker, InclusionChecker, NodeHealthChecker, ProgressChecker
+from sequencer.simulation.checkers.staking import StakingChecker
 from sequencer.simulation.checkers.submissions import SubmissionChecker
 from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.simulation.checkers.waiting import WaitChecker
@@ -43,7 +45,14 @@ from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
 from sequencer.simulation.faults.roles import draw_roles
-from sequencer.simulation.options import EPOCH_LENGTHS_MS, SIMULATED_SECONDS, SimulationOptions, draw_parameters
+from sequencer.simulation.operators import Operators, make_hosts
+from sequencer.simulation.options import (
+    EPOCH_LENGTHS_MS,
+    SIMULATED_SECONDS,
+    UNBONDING_MS,
+    SimulationOptions,
+    draw_parameters,
+)
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
 from sequencer.simulation.runtime.node import Environment, Observer, SimulatedNode
@@ -171,6 +180,8 @@ class Simulation:
             self.observers.add(self.executors.recovery)
         self._all_nodes = [*self.nodes, *self.executors.nodes]
         self.network.find_route = self._find_route
+        rng = random.Random(f"{seed}/operators")
+        self.operators = Operators(self.scheduler, rng, scheme, self.history, self._reference, self.nodes)
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
@@ -207,6 +218,7 @@ class Simulation:
         )
         self.evidence = EvidenceChecker(history, self._verifier)
         self.epochs = EpochChecker(history, size)
+        self.staking = StakingChecker(history, reference, self.evidence)
         self.bounds = BoundsChecker(history)
         self._end_checks: list[Callable[[], None]] = []
         for observer in (
@@ -219,6 +231,7 @@ class Simulation:
             assets,
             WaitChecker(history, self._check_item),
             self.execution,
+            self.staking,
             self.commitments,
             self.atomicity,
             NodeHealthChecker(history),
@@ -265,6 +278,8 @@ class Simulation:
         self.start()
         self.injector.schedule(self.plan)
         self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
+        if self._has_epochs:
+            self.operators.start(self.roles)
         self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
@@ -316,6 +331,7 @@ class Simulation:
         self.atomicity.check_end(self.correct)
         self.clients.check_end()
         self.epochs.check_end(self.correct)
+        self.staking.check_end()
         self.executors.recovery.check_end()
 
     def _count_fired(self) -> dict[str, int]:
@@ -323,6 +339,7 @@ class Simulation:
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
         )
+        rare += self.staking.count_changes()
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
     def _make_result(self) -> SeedResult:
@@ -358,23 +375,24 @@ def make_genesis(
     seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
 ) -> Genesis:
     """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
-    host = "simulated"
-    validators = tuple(
-        GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, power, host, host, host)
-        for index, power in enumerate(options.get_powers())
-    )
+    keys = [scheme.make_signer(f"val{index}").public_key for index in range(options.count_nodes(seed))]
+    validators = []
+    for index, power in enumerate(options.get_powers()):
+        votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
+        validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
+    operators = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
         rng, options.count_tolerated_faulty(), options.has_external(seed)
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
-        parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS))
+        parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
     return Genesis(
         name=f"simulation {seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,
-        validators=validators,
+        validators=tuple(validators),
         rollups=allocation.rollups,
-        fee_balances=allocation.fee_balances,
+        fee_balances=tuple(sorted((*allocation.fee_balances, *operators))),
         parameters=parameters,
     )

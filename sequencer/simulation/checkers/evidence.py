@@ -20,7 +20,7 @@ from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
 from sequencer.types.evidence import Evidence, EvidenceKind, decode_evidence, encode_evidence
 from sequencer.types.peer_messages import PeerMessage
-from sequencer.types.primitives import Digest
+from sequencer.types.primitives import Address, Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Vote
 
@@ -49,8 +49,10 @@ class EvidenceChecker(Observer):
     def __init__(self, history: RunHistory, verifier: Verifier) -> None:
         self._history = history
         self._verifier = verifier
-        self._proven: dict[tuple[EvidenceKind, int, int, int], int] = {}
-        """The time in microseconds at which each (kind, node, epoch, number) was first proven."""
+        self._proven: dict[tuple[EvidenceKind, int, int, int], None] = {}
+        """The kind, node, epoch and number of each offence."""
+        self.equivocators: dict[Address, int] = {}
+        """The time in microseconds at which each stake account was first proven to equivocate."""
 
     @property
     def count(self) -> int:
@@ -70,7 +72,10 @@ class EvidenceChecker(Observer):
         if node.index in self._history.faulty:
             return
         rule, signer = evidence.kind.rule, self._history.epochs[evidence.epoch].nodes[evidence.signer]
-        self._proven.setdefault((evidence.kind, signer, evidence.epoch, evidence.number), self._history.now_us)
+        self._proven[evidence.kind, signer, evidence.epoch, evidence.number] = None
+        if evidence.kind is not EvidenceKind.INVALID_OBJECT:
+            account = self._history.get_committee(evidence.epoch).validators[evidence.signer].account
+            self.equivocators.setdefault(account, self._history.now_us)
         try:
             decode_evidence(encode_evidence(evidence)).verify(self._history.genesis, self._verifier, self._history)
         except (DecodeError, VerificationError) as error:
