@@ -18,7 +18,11 @@ from sequencer.interop.attester import ExecutorStatus
 from sequencer.replica.components import Components
 from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES
 from sequencer.sync.backward_sync import MAX_PROVEN_DIGESTS
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Epoch, Height, TableBounds, View
+
+MAX_PEERS = 5 * MAX_COMMITTEE_SIZE
+"""The host connects the members of up to four committees and as many seed peers as one can have (E6)."""
 
 
 def collect_bounds(components: Components, now_ms: int) -> TableBounds:
@@ -39,7 +43,7 @@ def collect_bounds(components: Components, now_ms: int) -> TableBounds:
         **components.certifier.get_bounds(),
         **components.checks.get_bounds(),
         **components.evidence.get_bounds(),
-        "peers": (len(components.peers), peers),
+        "peers": (len(components.peers), MAX_PEERS),
         "sync_requests_open": (components.block_server.syncs_open, peers),
         "backward_sync_digests": (components.block_sync.backward_sync.size, MAX_PROVEN_DIGESTS),
         "stored_fetches_open": (components.block_server.fetches_open, peers),

@@ -11,6 +11,9 @@ from sequencer.types.primitives import Instant, ValidatorId
 ROTATION_INTERVAL_MS = 10_000
 MIN_REQUEST_INTERVAL_MS = 50
 """Matches the 20 requests per second that a validator accepts from an untrusted peer."""
+BACKOFF_INTERVAL_MS = 200
+"""The interval after `BACKOFF_FAILURES` failures in a row. On the validator mesh, an idle peer responds at once."""
+BACKOFF_FAILURES = 4
 
 
 class PeerRotation:
@@ -23,6 +26,7 @@ class PeerRotation:
         """The earliest monotonic time of the next request."""
         self._connected: dict[ValidatorId, None] = {}
         self._since_ms: int = 0
+        self._failures = 0
         self._last_peer: ValidatorId = -1
 
     @property
@@ -51,7 +55,9 @@ class PeerRotation:
         """
         if not self._connected or now.mono_ms < self.next_ms:
             return None
-        self.next_ms = now.mono_ms + max(MIN_REQUEST_INTERVAL_MS, pause_ms)
+        self._failures = self._failures + 1 if self.peer is None else 0
+        interval_ms = BACKOFF_INTERVAL_MS if self._failures > BACKOFF_FAILURES else MIN_REQUEST_INTERVAL_MS
+        self.next_ms = now.mono_ms + max(interval_ms, pause_ms)
         if self.peer is None or now.mono_ms >= self._since_ms + ROTATION_INTERVAL_MS:
             candidates = sorted(self._connected)
             self.peer = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
