@@ -20,7 +20,7 @@ from sequencer.replica.replica import Replica
 from sequencer.simulation.runtime.clock import NodeClock
 from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
 from sequencer.simulation.runtime.follower_server import REQUEST_TYPES, SimulatedFollowerServer
-from sequencer.simulation.runtime.network import Route, SimulatedNetwork
+from sequencer.simulation.runtime.network import Link, Route, SimulatedNetwork
 from sequencer.simulation.runtime.peers import PeerDirectory
 from sequencer.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
@@ -72,7 +72,7 @@ from sequencer.types.events import (
 from sequencer.types.evidence import Evidence
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import CheckedItem
-from sequencer.types.peer_messages import PeerMessage
+from sequencer.types.peer_messages import GetEpochChanges, PeerMessage
 from sequencer.types.primitives import Instant, PublicKey
 from sequencer.types.recovery import VoteRecord
 
@@ -80,6 +80,7 @@ SYNC_US = (300, 3 * MILLISECOND)
 """The range of the duration of a sync on a healthy disk."""
 MAX_CHECK_US = 5 * MILLISECOND
 """The longest time that the simulated worker threads need to validate items."""
+PROBE_US = 2_000 * MILLISECOND
 
 _RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistClaims, PersistEpochChange, PersistEpoch})
 """The effects that need no further action after the sync."""
@@ -313,6 +314,15 @@ class SimulatedNode:
     def on_connected(self, peer: int) -> None:
         if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
             self.handle(PeerConnected(peer_id))
+            link = self._environment.network.get_link(self.index, peer)
+            if not link.route.is_mesh and self.directory.is_member:
+                self._scheduler.call_after(self._rng.randint(0, PROBE_US), self._probe, link, link.incarnation)
+
+    def _probe(self, link: Link, incarnation: int) -> None:
+        """Ask a validator that refuses this one whether the epoch has ended, as a real node's router does (E6)."""
+        if link.is_open and link.incarnation == incarnation and self.replica is not None:
+            self._environment.network.send(self.index, link.target, GetEpochChanges(self.replica.committee.epoch))
+            self._scheduler.call_after(PROBE_US, self._probe, link, incarnation)
 
     def on_disconnected(self, peer: int) -> None:
         if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:

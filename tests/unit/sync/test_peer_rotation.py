@@ -47,6 +47,15 @@ def test_R2_empty_response_switches_validators() -> None:
     assert poll(sync, MIN_REQUEST_INTERVAL_MS) == 1
 
 
+def test_I14_follower_slows_down_while_no_validator_has_blocks() -> None:
+    sync, requests = make_follower(0, 1, 2, 3), 0
+    for now_ms in range(0, 10_000, 10):
+        if (peer := poll(sync, now_ms)) >= 0:
+            requests += 1
+            sync.verify_response(peer, SyncResponse((), None), GROUP.root)
+    assert 50 <= requests <= 55
+
+
 def test_R2_timeout_switches_validators() -> None:
     sync = make_follower(0, 1, 2)
     assert [poll(sync, n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [0, 1, 2, 0, 1]
