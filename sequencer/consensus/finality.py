@@ -122,7 +122,7 @@ class FinalityTracker:
             self._append(last if header.digest == digest else FinalizedHeader(header, None))
 
     def _append(self, finalized: FinalizedHeader) -> None:
-        # mutant: suffix_executed
+        # mutant: suffix_executed.1
         if self.closing is None:
             self.output.append(finalized)
             if finalized.header.is_closing:

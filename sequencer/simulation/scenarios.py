@@ -543,6 +543,35 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
     return replica is not None and replica.get_bounds(harness.nodes[victim].get_instant())["lane_chain"][0] > 9
 
 
+def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
+    """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5)."""
+    harness.reset(replace(SIMULATION_PARAMETERS, epoch_ms=4_000))
+    owner, is_lane_blocked = harness.nodes[0], True
+    owner.config = replace(owner.config, is_gossip_enabled=False)  # Otherwise a peer would order the item.
+
+    def intercept(source: int, target: int, message: PeerMessage) -> int | None:
+        if target == 0 and isinstance(message, Hello) and not owner.config.is_lane_enabled:
+            return LOST  # A HELLO would oblige the owner to push its batch again (L2b).
+        return LOST if source == 0 and is_lane_blocked and isinstance(message, Batch | Batches | Proposal) else None
+
+    def restart() -> None:
+        harness.crash(0)
+        harness.restart(0)
+
+    harness.intercept(intercept)
+    restart()
+    harness.advance(2)
+    harness.submit(0, make_item(harness, 0))
+    is_accepted = harness.advance_until(lambda: harness.has_logged(0, RecordKind.OWN_BATCH, 1), 1)
+    owner.config = replace(owner.config, is_lane_enabled=False)  # Keep the item out of the next epoch's batches.
+    restart()
+    has_moved = harness.advance_until(lambda: any(b.header.epoch for b in owner.store.durable.blocks.values()), 20)
+    owner.config, is_lane_blocked = replace(owner.config, is_lane_enabled=True), False
+    restart()
+    is_ordered = harness.advance_until(lambda: harness.simulation.execution.counts["final"] == 1, 15)
+    return is_accepted and has_moved and is_ordered
+
+
 def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:
     """Return a batch signed by the lane's owner. Different labels give conflicting batches."""
     config = harness.nodes[lane].config

@@ -172,16 +172,14 @@ class Simulation:
         """The validators of the genesis, followed by the full nodes that can become validators."""
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """Those of them that are not Byzantine."""
-        self.executors = ExecutorCluster(
-            environment, scheme, self.history, self._reference, self.clients, self.recorder
-        )
+        self.executors = ExecutorCluster(environment, scheme, self.history, self.reference, self.clients, self.recorder)
         if self._has_external:
             self.observers.add(self.executors.checker)
             self.observers.add(self.executors.recovery)
         self._all_nodes = [*self.nodes, *self.executors.nodes]
         self.network.find_route = self._find_route
         rng = random.Random(f"{seed}/operators")
-        self.operators = Operators(self.scheduler, rng, scheme, self.history, self._reference, self.nodes)
+        self.operators = Operators(self.scheduler, rng, scheme, self.history, self.reference, self.nodes)
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
@@ -203,7 +201,7 @@ class Simulation:
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        reference = self._reference = ReferenceInterpreter(self.genesis)
+        reference = self.reference = ReferenceInterpreter(self.genesis)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:

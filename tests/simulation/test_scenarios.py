@@ -34,6 +34,7 @@ from sequencer.simulation.scenarios import (
         pytest.param(scenarios.long_absence, id="R2-long_absence"),
         pytest.param(scenarios.state_sync_without_finality, id="R2-state_sync_without_finality"),
         pytest.param(scenarios.restart_with_own_batch, id="L1-restart_with_own_batch"),
+        pytest.param(scenarios.restart_after_unordered_batch, id="E5-restart_after_unordered_batch"),
     ],
 )
 def test_scenario_completes_without_violations(scenario: DirectedScenario) -> None:

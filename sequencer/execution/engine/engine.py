@@ -282,6 +282,7 @@ class ExecutionEngine(ExecutedState):
         """
         if self._run is not None:
             raise LocalError(f"height {self._run.header.height} is not finished")
+        # mutant: suffix_executed.2
         if header.height != self.height + 1 or header.parent_digest != self.header.get_base(len(header.cut)).digest:
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
         states, vms = self._latest.states, self.create_vms()

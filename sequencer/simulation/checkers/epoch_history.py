@@ -10,22 +10,23 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
+from sequencer.crypto.signatures import Verifier
 from sequencer.simulation.reference import translate
 from sequencer.simulation.runtime.node import Observer
-from sequencer.types.batch import Batch
+from sequencer.types.batch import Batch, BatchHeader
 from sequencer.types.block import FLAG_CLOSING, FLAG_SUFFIX, BlockHeader, FinalizedBlock
 from sequencer.types.committee import Committee
+from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import Hello, PeerMessage
-from sequencer.types.primitives import Digest, View
+from sequencer.types.primitives import Digest, Height, PublicKey, View
 from sequencer.types.recovery import RecordKind, VoteRecord
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from sequencer.types.vote import Certificate, Vote, VoteKind
 from sequencer_spec.types import committee as spec
 
 if TYPE_CHECKING:
-    from sequencer.simulation.checkers.history import RunHistory
     from sequencer.simulation.runtime.node import SimulatedNode
     from sequencer.simulation.runtime.store import StoreRecord
 
@@ -40,12 +41,35 @@ CertificateListener = Callable[[VoteKind, View, Digest, int], None]
 """Called once per certificate with its kind, view, digest and last voter (-1 if that voter is faulty)."""
 
 
+class Run(Protocol):
+    """What all epochs of a run share. `RunHistory` implements and documents it."""
+
+    genesis: Genesis
+    verifier: Verifier | None
+    faulty: set[int]
+    owners: dict[PublicKey, int]
+    headers: dict[Digest, BlockHeader]
+    batches: dict[Digest, BatchHeader]
+    log: dict[Height, FinalizedBlock]
+
+    @property
+    def now_us(self) -> int: ...
+
+    def report(self, rule: str, number: int, node: int, detail: str) -> None: ...
+
+    def report_shared(self, rule: str, number: int, detail: str) -> None: ...
+
+    def get_chain(self, tip: Digest, low: int) -> list[BatchHeader]: ...
+
+    def record_headers(self, message: PeerMessage) -> None: ...
+
+
 class EpochHistory(Observer):
     """One instance of consensus. It and its checkers name validators by their index in its committee."""
 
     sent_types = (Vote, Hello)
 
-    def __init__(self, run: RunHistory, committee: Committee, base: BlockHeader) -> None:
+    def __init__(self, run: Run, committee: Committee, base: BlockHeader) -> None:
         self._run = run
         self.genesis = run.genesis
         self.headers = run.headers

@@ -364,10 +364,18 @@ _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
     Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader")),
-    Mutant("suffix_executed", "E4", ALWAYS, options=_WITH_EPOCHS),
+    # The engine would refuse the block and stop the node, so its check is removed too.
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
-    Mutant("unordered_items_dropped", "E5", NEVER, killed_by=("I22",), options=_WITH_EPOCHS),
+    Mutant(
+        "unordered_items_dropped",
+        "E5",
+        NEVER,
+        killed_by=(HALT,),
+        scenario=scenarios.restart_after_unordered_batch,
+        scenario_only=True,
+    ),
     Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS),
     Mutant(
         "other_epoch_accepted",
