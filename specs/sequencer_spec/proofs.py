@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar, TypeAlias
 
-from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, require
+from sequencer_spec.claims import ETHER, ClaimKind, ClaimProof, compute_claim_id, encode_asset_entry
+from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, is_ascending, require
+from sequencer_spec.execution.claims import compute_supplies
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.item_checks import RejectedError, check_certificate
 from sequencer_spec.light_client import LightClient
@@ -230,6 +232,36 @@ class StateProof:
         roots = (proof.tree.compute_root(proof.key), proof.receipt_root, proof.outbox_root)
         entry = ExecutionEntry(proof.namespace, proof.resolved_height, *roots)
         _verify_execution_entry(entry, proof.entry_path, self.chain.verify(genesis))
+
+
+@dataclass(frozen=True)
+class SolvencyProof:
+    """An account's balances are counted in a total that equals the asset's supply (S8)."""
+
+    KIND: ClassVar = "ssq-solvency-1"
+    chain: CertifiedChain
+    asset: str
+    account: bytes
+    balances: Annotated[tuple[tuple[RollupId, ClaimProof], ...], Range(1, 256)]
+    asset_path: MerklePath
+    deposits: KeyProof
+
+    def verify(self, genesis: Genesis) -> None:
+        commitment, root = self.chain.verify(genesis), self.balances[0][1].compute_root()
+        require(len(self.account) == 32 or (len(self.account), self.asset) == (20, ETHER), "the account is malformed")
+        require(is_ascending(rollup for rollup, _ in self.balances), "the rollups must ascend")
+        key = ("a/" if len(self.account) == 20 else f"balance/{self.asset}/") + self.account.hex()
+        for rollup, proof in self.balances:
+            expected = (ClaimKind.BALANCE, compute_claim_id(rollup, key))
+            require((proof.claim.kind, proof.claim.id) == expected, "a claim is not the account's balance")
+            require(proof.compute_root() == root, "the claims are in different trees")
+        claims_root = self.asset_path.compute_root(encode_asset_entry(self.asset, root))
+        require(claims_root == commitment.claims_root, "the tree is not under the claims root")
+        deposits = self.deposits
+        require((deposits.namespace, deposits.key) == (0, "ether_deposited"), "the key is not that of the deposits")
+        require(not isinstance(deposits.value, bytes), "the deposits are not an amount")
+        StateProof(self.chain, deposits).verify(genesis)
+        require(root.total == compute_supplies(genesis, int(deposits.value or 0))[self.asset], "the total is wrong")
 
 
 @dataclass(frozen=True)

@@ -161,6 +161,7 @@ _SUBJECTS = (
     "admission",
     "blocking",
     "certificates",
+    "claims",
     "conditions",
     "embedded",
     "epochs",

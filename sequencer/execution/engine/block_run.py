@@ -166,7 +166,9 @@ class BlockRun:
     def _assign_claims(self) -> Generator[int, None, Assignment]:
         for namespace in (SYSTEM_NAMESPACE, *self.vms):
             self._flush(namespace)
-        return (yield from assign_claims(self._genesis, self.states, self._coordinator.get_pending_records()))
+        pending = (record for record in self._coordinator.get_pending_records() if record.status is Status.PENDING)
+        deliveries = [record.message for record in pending if record.message is not None]
+        return (yield from assign_claims(self._genesis, self.states, deliveries))
 
     def end(self) -> None:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""

@@ -16,7 +16,6 @@ from typing import NamedTuple, TypeAlias
 from sequencer.codec import U64_MAX, decode
 from sequencer.crypto.hashing import Tag
 from sequencer.ethereum.state import EMPTY_CODE_HASH
-from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.messaging.deliveries import make_inbox_key
 from sequencer.execution.messaging.reserves import RESERVE_PREFIX
 from sequencer.state.state_tree import StateTree
@@ -34,7 +33,6 @@ from sequencer.types.claims import (
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.genesis import EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.types.inbox import ETHER, ETHER_DEPOSITED_KEY, WEI_PER_GWEI
-from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 
 _ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX = "a/", f"s/{WITHDRAWALS_ADDRESS.hex()}/{'0' * 24}"
@@ -53,14 +51,16 @@ class Assignment(NamedTuple):
 
 
 def assign_claims(
-    genesis: Genesis, states: Mapping[RollupId, StateTree], pending: Iterable[PendingRecord]
+    genesis: Genesis, states: Mapping[RollupId, StateTree], deliveries: Iterable[CrossRollupMessage]
 ) -> Generator[int, None, Assignment]:
-    """Compute the claims after a closing block's last item, yielding as `Slices` does."""
+    """Compute the claims after a closing block's last item, yielding as `Slices` does.
+
+    `deliveries` are the messages whose deliveries are admitted and have not committed.
+    """
     collector = _Collector(genesis, states[SYSTEM_NAMESPACE])
     yield from collector.read_system()
-    for record in pending:
-        if record.message is not None and record.status is Status.PENDING:
-            collector.add_message(record.message)
+    for message in deliveries:
+        collector.add_message(message)
     for rollup in genesis.rollups:
         yield from collector.read_rollup(rollup, states)
     supplies = compute_supplies(genesis, int(states[SYSTEM_NAMESPACE].get(ETHER_DEPOSITED_KEY) or 0))

@@ -64,7 +64,7 @@ class Interpreter(Protocol):
         """
 
 
-def run_to_end(computation: Sliced[_T]) -> _T:
+def run_to_end(computation: Generator[object, None, _T]) -> _T:
     """Run all slices without a pause and return the result."""
     while True:
         try:

@@ -4,6 +4,7 @@ from sequencer_spec.generators.case import Handler
 from sequencer_spec.generators.execution import (
     accounting,
     admission,
+    claims,
     epochs,
     executors,
     genesis,
@@ -38,6 +39,7 @@ HANDLERS = [
         ("blocking", "The bound and the price of waiting, and no_wait.", waiting.BLOCKING),
         ("fees", "Fees, state growth and system items.", accounting.FEES),
         ("staking", "Stakes, registrations, elections, slashing and unbonding.", staking.STAKING),
+        ("claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
         ("inbox", "Segments of the L1 inbox, deposits and forced items.", inbox.INBOX),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),

@@ -47,6 +47,7 @@ def list_cases() -> Iterator[Case]:
         ("a key under outbox/ is invalid", "A19.5", _add_rollup({"outbox/00": b"1"}), False),
         ("a network with an L1 and no ether is valid", "B5.4", make_genesis(has_l1=True), True),
         ("a network with an L1 and ether is invalid", "B5.4", add_l1(make_genesis()), False),
+        ("a key under withdrawn/ is invalid", "S10.3", _add_rollup({"withdrawn/00": 1}), False),
         ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
     ):
         yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)

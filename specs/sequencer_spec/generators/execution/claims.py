@@ -1,0 +1,55 @@
+"""Cases for exit addresses, withdrawals and the claims of closing blocks."""
+
+from __future__ import annotations
+
+from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, DELTA
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
+
+CLAIMS = Suite(epoch_ms=3_000)
+"""Every third block is a closing one."""
+PAYEE = b"\xa1" * 20
+
+
+@CLAIMS.case("an exit address changes only its owner's claims and can be replaced", "S7.1 S2.3 S5.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(0, op("set_exit", PAYEE)))
+    s.advance(2)
+    s.advance(restart=True)
+    s.bundle(leg(0, op("set_exit", b"\xa2" * 20)))
+    s.advance(2)
+
+
+@CLAIMS.case("an exit address must have 20 bytes and must not be zero", "S7.2")
+def _(s: Scenario) -> None:
+    for arguments in ((bytes(20),), (BOB,), (1,), (), (BOB, PAYEE)):
+        s.bundle(leg(0, op("set_exit", *arguments)), expect="NO:system:BAD_ARGUMENT@*")
+
+
+@CLAIMS.case("an account cannot set the exit address of another", "S7.1")
+def _(s: Scenario) -> None:
+    s.bundle(leg(0, op("set_exit", PAYEE), signer=BOB), expect="MALFORMED")
+
+
+@CLAIMS.case("a withdrawal reverts in a network without an L1", "S10.2")
+def _(s: Scenario) -> None:
+    s.bundle(leg(BETA, op("swap", "usd", "eth", 100, 1), op("withdraw", PAYEE, 1)), expect="NO:beta:NO_BRIDGE@*")
+    s.bundle(leg(BETA, op("withdraw")), expect="NO:beta:NO_BRIDGE@*")
+
+
+@CLAIMS.case("a pending transfer stays with its sender", "S2.5", has_executors=True)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 5)), put(DELTA), expect="PENDING")
+    s.advance(2)
+
+
+@CLAIMS.case("a message counts once before, while and after its delivery waits", "S2.1 S3.1", has_executors=True)
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("send", BETA, "usd", BOB, 5)))
+    blocker = s.bundle(leg(BETA, op("transfer", "usd", BOB, 1)), put(DELTA), within=20)
+    s.advance(2)
+    s.advance()
+    s.deliver(ALPHA, 1, at=7)
+    s.advance(2, restart=True)
+    s.advance()
+    s.yes(blocker)
+    s.advance(2)
