@@ -9,8 +9,9 @@ The work is proportional to the size of the state, so it is done in slices betwe
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from hashlib import sha256
+from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
 from sequencer.codec import U64_MAX, decode
@@ -38,6 +39,8 @@ from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
 _ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX = "a/", f"s/{WITHDRAWALS_ADDRESS.hex()}/{'0' * 24}"
 _CLAIM_TAG = bytes(Tag.CLAIM)
 
+_Row: TypeAlias = tuple[str, bytes, int]
+"""The key, payee and amount of a claim."""
 Slices: TypeAlias = Iterator[int]
 """A computation that yields the number of state entries or claims that each slice has processed."""
 
@@ -65,11 +68,12 @@ def assign_claims(
         yield from collector.read_rollup(rollup, states)
     supplies = compute_supplies(genesis, int(states[SYSTEM_NAMESPACE].get(ETHER_DEPOSITED_KEY) or 0))
     assets = []
-    for asset in sorted({*supplies, *collector.leaves}):
+    for asset in sorted({*supplies, *(asset for asset, _ in collector.runs)}):
         runs, subtree_roots = [], []
-        for _, run in sorted(collector.leaves[asset].items()):
-            runs.append(b"".join(sorted(run)))
-            yield len(run) // 4
+        for kind in ClaimKind:
+            for _, run in sorted(collector.runs.pop((asset, kind), {}).items()):
+                runs.append(b"".join(sorted(run)))
+                yield len(run) // 4
         leaves = b"".join(runs)
         for root in hash_subtrees(leaves):
             subtree_roots.append(root)
@@ -93,17 +97,22 @@ class _Collector:
         """The exit addresses by hexadecimal account address."""
         self._unassigned: defaultdict[RollupId, Counter[str]] = defaultdict(Counter)
         """The part of each reserve that no claim covers yet."""
-        self.leaves: defaultdict[str, defaultdict[bytes, list[bytes]]] = defaultdict(lambda: defaultdict(list))
-        """The claims by asset and by their first two bytes, so that they can be sorted in short runs."""
+        self.runs: defaultdict[tuple[str, ClaimKind], defaultdict[int, list[bytes]]] = defaultdict(
+            lambda: defaultdict(list)
+        )
+        """The claims by asset, kind and the first byte of their id, so that they can be sorted in short runs."""
         self.subtotals: defaultdict[tuple[str, ClaimKind], int] = defaultdict(int)
         self.faults: list[str] = []
 
-    def _add(self, asset: str, kind: ClaimKind, namespace: RollupId, key: str, payee: bytes, amount: int) -> None:
-        """Add a claim. This inlines `Claim.to_bytes` and `compute_claim_id`, because it runs for every account."""
-        claim_id = sha256(_CLAIM_TAG + namespace.to_bytes(4) + key.encode()).digest()
-        leaf = kind.to_bytes(1) + claim_id + payee + min(amount, U64_MAX).to_bytes(16)
-        self.leaves[asset][leaf[:2]].append(leaf)
-        self.subtotals[asset, kind] += amount
+    def _add(self, asset: str, kind: ClaimKind, namespace: RollupId, rows: Sequence[_Row]) -> int:
+        """Add claims and return their total. This inlines `Claim.to_bytes` and `compute_claim_id` for speed."""
+        runs, id_prefix, kind_byte = self.runs[asset, kind], _CLAIM_TAG + namespace.to_bytes(4), kind.to_bytes(1)
+        for key, payee, amount in rows:
+            claim_id = sha256(id_prefix + key.encode()).digest()
+            runs[claim_id[0]].append(kind_byte + claim_id + payee + amount.to_bytes(16))
+        total = sum(map(itemgetter(2), rows))
+        self.subtotals[asset, kind] += total
+        return total
 
     def read_system(self) -> Slices:
         for count, entries in self._system.scan((EXIT_PREFIX, RESERVE_PREFIX, WITHDRAWN_PREFIX)):
@@ -121,11 +130,11 @@ class _Collector:
         """Add the recipient's claim. Its id does not change when the delivery is admitted."""
         payee = self._exits.get(message.to.hex()) or self._recovery.get(message.destination, NO_PAYEE)
         key = OUTBOX_PREFIX + message.id.hex()
-        self._add(message.asset, ClaimKind.IN_TRANSIT, message.source, key, payee, message.amount)
+        self._add(message.asset, ClaimKind.IN_TRANSIT, message.source, [(key, payee, message.amount)])
 
     def _add_withdrawal(self, namespace: RollupId, payee: str, amount: int) -> None:
-        self._add(ETHER, ClaimKind.WITHDRAWAL, namespace, WITHDRAWN_PREFIX + payee, bytes.fromhex(payee), amount)
-        self._unassigned[namespace][ETHER] -= amount
+        row = (WITHDRAWN_PREFIX + payee, bytes.fromhex(payee), amount)
+        self._unassigned[namespace][ETHER] -= self._add(ETHER, ClaimKind.WITHDRAWAL, namespace, [row])
 
     def read_rollup(self, rollup: Rollup, states: Mapping[RollupId, StateTree]) -> Slices:
         if rollup.vm == EVM_VM:
@@ -136,13 +145,13 @@ class _Collector:
             if amount < 0:
                 self.faults.append(f"the claims on {asset} exceed the reserve of rollup {rollup.name} by {-amount}")
             elif amount:
-                self._add(
-                    asset, ClaimKind.REMAINDER, rollup.id, f"remainder/{asset}", self._recovery[rollup.id], amount
-                )
+                row = (f"remainder/{asset}", self._recovery[rollup.id], amount)
+                self._add(asset, ClaimKind.REMAINDER, rollup.id, [row])
 
     def _read_builtin_state(self, rollup: RollupId, state: StateTree) -> Slices:
-        unassigned, recovery = self._unassigned[rollup], self._recovery[rollup]
+        unassigned, recovery, exits = self._unassigned[rollup], self._recovery[rollup], self._exits
         for count, entries in state.scan((BALANCE_PREFIX, OUTBOX_PREFIX, WITHDRAWN_PREFIX)):
+            balances: defaultdict[str, list[_Row]] = defaultdict(list)
             for key, value in entries:
                 if isinstance(value, bytes):
                     message = decode(value, CrossRollupMessage, key)
@@ -152,23 +161,26 @@ class _Collector:
                         unassigned[message.asset] -= message.amount
                 elif key.startswith(BALANCE_PREFIX):
                     asset, _, owner = key.removeprefix(BALANCE_PREFIX).partition("/")
-                    self._add(asset, ClaimKind.BALANCE, rollup, key, self._exits.get(owner, recovery), value)
-                    unassigned[asset] -= value
+                    balances[asset].append((key, exits.get(owner, recovery), value))
                 else:
                     self._add_withdrawal(rollup, key.removeprefix(WITHDRAWN_PREFIX), value)
+            for asset, rows in balances.items():
+                unassigned[asset] -= self._add(asset, ClaimKind.BALANCE, rollup, rows)
             yield count
 
     def _read_evm_state(self, rollup: RollupId, state: StateTree) -> Slices:
         """Contracts, fractions of a gwei, burned fees and the zero address's ether are left to the remainder."""
         for count, entries in state.scan((_ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX)):
+            rows = []
             for key, value in entries:
                 if not isinstance(value, bytes):
                     continue
                 if key.startswith(_WITHDRAWAL_SLOT_PREFIX):
-                    self._add_withdrawal(rollup, key[-40:], int.from_bytes(value) // WEI_PER_GWEI)
+                    # Only a forged genesis can exceed the limit. The claim must still be encodable to raise the alarm.
+                    self._add_withdrawal(rollup, key[-40:], min(int.from_bytes(value) // WEI_PER_GWEI, U64_MAX))
                 elif value[40:] == EMPTY_CODE_HASH:
                     address, gwei = bytes.fromhex(key[-40:]), int.from_bytes(value[8:40]) // WEI_PER_GWEI
                     if gwei and address != NO_PAYEE:
-                        self._add(ETHER, ClaimKind.BALANCE, rollup, key, address, gwei)
-                        self._unassigned[rollup][ETHER] -= gwei
+                        rows.append((key, address, min(gwei, U64_MAX)))
+            self._unassigned[rollup][ETHER] -= self._add(ETHER, ClaimKind.BALANCE, rollup, rows)
             yield count

@@ -91,6 +91,8 @@ class ExecutionChecker(Observer):
             self._history.report_shared(rule, height, detail)
         elif [decision[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
             self._history.report_shared("A8", height, "decisions differ from the reference interpreter's")
+        elif block.commitment.claims_root != self._reference.claims_root:
+            self._history.report_shared("S2", height, "claims differ from the reference interpreter's")
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
         """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""

@@ -1,0 +1,80 @@
+"""The RPC server, the SDK and the CLI serve and check the stored claims of an epoch (S7-S9)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from time import time
+
+import pytest
+import trio
+
+from sequencer.api.claims import MAX_CLAIMS_PER_QUERY
+from sequencer.node.alarm_gate import gate_on_alarm
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.server import serve_rpc
+from sequencer.sdk import Client
+from sequencer.types.bundle import Operation
+from sequencer.types.inbox import Deposit
+from tests.integration.cli.conftest import Shell
+from tests.integration.rpc.conftest import RunningServer
+from tests.support.claims import BRIDGE_GENESIS, PAYEE, RECOVERY, ClaimsHarness
+from tests.support.execution import ALICE, ALPHA, BETA, BOB, make_leg
+from tests.support.inbox import L1_SENDER
+from tests.support.rpc_backend import InMemoryBackend
+
+STRANGERS = MAX_CLAIMS_PER_QUERY + 8
+
+
+@pytest.fixture
+def node() -> InMemoryBackend:
+    """Return a node that has only the claims of epoch 0, in which Alice has withdrawn 10 of her 120 gwei."""
+    chain = ClaimsHarness(replace(BRIDGE_GENESIS, time_ms=int(time()) * 1_000 - 1_000))
+    deposits = [Deposit(L1_SENDER, ALPHA, number.to_bytes(32), 1) for number in range(STRANGERS)]
+    chain.enter(Deposit(L1_SENDER, ALPHA, ALICE, 100), Deposit(L1_SENDER, BETA, ALICE, 20), *deposits)
+    chain.send(make_leg(ALPHA, Operation("withdraw", (PAYEE, 10))))
+    backend = InMemoryBackend(chain.genesis)
+    backend.claims[0] = (chain.close(), chain.certify_first_epoch())
+    return backend
+
+
+async def test_S9_node_with_an_alarm_serves_totals_and_all_pages_of_claims(
+    node: InMemoryBackend, nursery: trio.Nursery
+) -> None:
+    server = RunningServer(node, await nursery.start(serve_rpc, gate_on_alarm(node, lambda: "a fork"), RpcConfig()))
+    totals = await server.result("seq_getSolvency")
+    assert isinstance(totals, dict)
+    ether = totals["assets"][-1]
+    assert [ether[name] for name in ("asset", "supply", "withdrawn", "balances")] == ["eth", "160", "10", "150"]
+    await server.result("seq_getClaims", {"payee": "0x" + PAYEE.hex()})
+    async with Client(server.url, node.genesis) as client:
+        proofs = [*await client.get_claims(PAYEE), *await client.get_claims(RECOVERY, 0)]
+    assert len({proof.claim.id for proof in proofs}) == len(proofs) == STRANGERS + 3
+    assert {proof.compute_root() for proof in proofs} == {(bytes.fromhex(ether["root"][2:]), 160)}
+    node.claims[2] = node.claims[0]
+    errors = [await server.error("seq_getSolvency", {"epoch": epoch}) for epoch in (1, 3)]
+    assert [error["data"] for error in errors] == [{"reason": "pruned"}, {"reason": "future"}]
+
+
+async def test_S8_saved_proof_verifies_offline_until_it_is_altered(
+    node: InMemoryBackend, nursery: trio.Nursery, shell: Shell, tmp_path: Path
+) -> None:
+    shell = replace(shell, url=f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}")
+    file, genesis = tmp_path / "alice.proof", tmp_path / "bridge.bin"
+    genesis.write_bytes(node.genesis.to_bytes())
+    fetch = ("proof", "solvency", "--asset", "eth", "--out", str(file), "--address")
+    assert (await shell.run_json(*fetch, "0x" + BOB.hex())).status != 0
+    saved = await shell.run_json(*fetch, "0x" + ALICE.hex())
+    assert (saved.result["balances"], saved.result["total"]) == ({"alpha": "90", "beta": "20"}, "160")
+    assert (await shell.run("verify", str(file), "--genesis", str(genesis))).status == 0
+    file.write_bytes(file.read_bytes().replace(RECOVERY + bytes([90]), RECOVERY + bytes([91])))
+    assert (await shell.run("verify", str(file), "--genesis", str(genesis))).status == 1
+
+
+async def test_S7_commands_register_an_exit_address_and_withdraw(shell: Shell) -> None:
+    options = ("--from", "alice", "--to", "0x" + PAYEE.hex().upper())
+    assert (await shell.run_json("tx", "set-exit", *options)).result["status"] == "committed"
+    alice = next(account for account in shell.node.network.accounts if account.name == "alice")
+    assert shell.node.engine.get_system_value(f"exit/{alice.address.hex()}") == PAYEE
+    assert "NO_BRIDGE" in (await shell.run_json("tx", "withdraw", *options, "--amount", "1")).result["reason"]
+    assert (await shell.run_json("tx", "set-exit", "--from", "alice", "--to", "bob")).status == 2
