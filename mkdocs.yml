@@ -66,6 +66,7 @@ nav:
           - guides/evm.md
           - guides/accounts.md
           - guides/bridge.md
+          - guides/solvency.md
           - guides/fees.md
           - guides/streaming.md
           - guides/light-client.md
@@ -99,6 +100,7 @@ nav:
       - specs/light-client.md
       - specs/staking.md
       - specs/atomicity.md
+      - specs/solvency.md
       - specs/settlement.md
       - specs/l1-contract.md
       - specs/evm.md

@@ -110,7 +110,7 @@ class _Collector:
         for key, payee, amount in rows:
             claim_id = sha256(id_prefix + key.encode()).digest()
             runs[claim_id[0]].append(kind_byte + claim_id + payee + amount.to_bytes(16))
-        total = sum(map(itemgetter(2), rows))
+        total: int = sum(map(itemgetter(2), rows))
         self.subtotals[asset, kind] += total
         return total
 

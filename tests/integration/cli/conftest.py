@@ -47,8 +47,8 @@ class InstantNode(InMemoryBackend):
         message = compute_signing_bytes(
             self.genesis.chain_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
         )
-        keys = [self.network.keys[index].consensus for index in signers]
-        signatures = tuple(Ed25519Signer(key).sign(message) for key in keys if key is not None)
+        keys = [self.network.keys[index].key_sets[0].consensus for index in signers]
+        signatures = tuple(Ed25519Signer(key).sign(message) for key in keys)
         certificate = CommitmentCertificate(
             commitment.epoch, height, commitment.digest, encode_signers(signers), signatures
         )

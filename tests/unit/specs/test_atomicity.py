@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from sequencer.execution.vm.builtin import amm, conditions, context, interpreter, key_value, transfer
+from sequencer.execution.vm.builtin import amm, conditions, context, interpreter, key_value, transfer, withdrawal
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.types.outcome import Reason
 from tests.support.repository import ROOT
@@ -30,7 +30,7 @@ def test_condition_codes_match_the_code() -> None:
 
 def test_operations_match_the_built_in_vms() -> None:
     documented = {(row[0], row[1]) for row in read_rows("Built-in VMs")}
-    own = {"key_value": (key_value,), "transfer": (transfer,), "amm": (amm,), "data": ()}
+    own = {"key_value": (key_value,), "transfer": (transfer, withdrawal), "amm": (amm,), "data": ()}
     operations = {name: [name for module in modules for name in module.OPERATIONS] for name, modules in own.items()}
     assert documented == {(name, operation) for name, names in operations.items() for operation in names}
     assert set(own) == {name for name, vm in BUILTIN_VMS.items() if vm.make_factory is None}
@@ -38,7 +38,7 @@ def test_operations_match_the_built_in_vms() -> None:
 
 def test_revert_codes_match_the_code() -> None:
     documented = {row[0] for row in read_rows("Built-in VMs", 1)}
-    assert documented == find_codes(context, amm, key_value, transfer, interpreter)
+    assert documented == find_codes(context, amm, key_value, transfer, withdrawal, interpreter)
 
 
 def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
