@@ -106,7 +106,9 @@ class _Collector:
 
     def _add(self, asset: str, kind: ClaimKind, namespace: RollupId, rows: Sequence[_Row]) -> int:
         """Add claims and return their total. This inlines `Claim.to_bytes` and `compute_claim_id` for speed."""
-        runs, id_prefix, kind_byte = self.runs[asset, kind], _CLAIM_TAG + namespace.to_bytes(4), kind.to_bytes(1)
+        runs, kind_byte = self.runs[asset, kind], kind.to_bytes(1)
+        # mutant: claim_id_without_rollup
+        id_prefix = _CLAIM_TAG + namespace.to_bytes(4)
         for key, payee, amount in rows:
             claim_id = sha256(id_prefix + key.encode()).digest()
             runs[claim_id[0]].append(kind_byte + claim_id + payee + amount.to_bytes(16))

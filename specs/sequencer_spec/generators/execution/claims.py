@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from sequencer_spec.generators.execution.network import ALPHA, BETA, BOB, DELTA
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
+from sequencer_spec.generators.inbox import deposit
 
 CLAIMS = Suite(epoch_ms=3_000)
 """Every third block is a closing one."""
@@ -28,6 +29,20 @@ def _(s: Scenario) -> None:
 @CLAIMS.case("an account cannot set the exit address of another", "S7.1")
 def _(s: Scenario) -> None:
     s.bundle(leg(0, op("set_exit", PAYEE), signer=BOB), expect="MALFORMED")
+
+
+@CLAIMS.case("withdrawals add up per payee and stay in the ether tree", "S10.1 S5.3", has_l1=True)
+def _(s: Scenario) -> None:
+    with s.segment():
+        s.entry(deposit(ALPHA, ALICE, 100), "deposit of 100 to alice on alpha")
+    s.bundle(leg(ALPHA, op("withdraw", PAYEE, 30)))
+    s.bundle(leg(ALPHA, op("withdraw", PAYEE, 71)), expect="NO:alpha:INSUFFICIENT@*")
+    for arguments in ((bytes(20), 1), (BOB, 1), (PAYEE, 0), (PAYEE,)):
+        s.bundle(leg(ALPHA, op("withdraw", *arguments)), expect="NO:alpha:BAD_ARGUMENT@*")
+    s.advance(2)
+    s.advance(restart=True)
+    s.bundle(leg(ALPHA, op("withdraw", PAYEE, 70)))
+    s.advance(2)
 
 
 @CLAIMS.case("a withdrawal reverts in a network without an L1", "S10.2")
