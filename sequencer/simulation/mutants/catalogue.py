@@ -348,6 +348,13 @@ _ATOMICITY = (
 
 _WITH_EXECUTORS = SimulationOptions(external="always")
 _RESERVES = (
+    Mutant(
+        "claim_id_without_rollup",
+        "S1",
+        Edit("$TAG + $_", "$TAG"),
+        killed_by=("S2",),
+        options=SimulationOptions(epochs="always"),
+    ),
     Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
     # The relay's own check would keep an overdraft out of the log, so both are removed.
     Mutant(
