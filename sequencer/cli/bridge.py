@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
@@ -299,7 +300,8 @@ def relay(
         relayer = Relayer.for_client(bridge.contract, _choose_key(bridge, private_key), bridge.client)
         await relayer.run(lambda report: show(describe_report(report)), interval)
 
-    _run(run, url, l1, genesis, as_json)
+    with suppress(KeyboardInterrupt):
+        _run(run, url, l1, genesis, as_json)
 
 
 def parse_gwei(name: str, text: str) -> int:

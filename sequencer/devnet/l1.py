@@ -22,7 +22,7 @@ from sequencer.execution.vm.builtin.assets import verify_genesis_assets
 from sequencer.execution.vm.registry import has_balances
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
-from sequencer.sdk.bridge.relayer import Relayer, describe_report
+from sequencer.sdk.bridge.relayer import DEFAULT_REPLACE_SECONDS, Relayer, describe_report
 from sequencer.sdk.client import Client
 from sequencer.types.genesis import EVM_VM, Genesis, RollupKind
 from sequencer.types.inbox import WEI_PER_GWEI
@@ -36,6 +36,7 @@ EXTERNAL_DEPOSIT_GWEI = 10**6
 """The deposit per account and rollup on an existing chain. It is small, because everyone knows the accounts' keys."""
 MIN_FREEZE_EPOCHS = 3
 POLL_SECONDS = 0.3
+ANVIL_REPLACE_SECONDS = 5.0
 FUNDING_TIMEOUT_SECONDS = 60
 
 
@@ -137,7 +138,8 @@ async def relay(
     """Post checkpoints until the contract is frozen."""
     assert genesis.l1 is not None
     async with L1Client(access.url) as l1, Client(urls, genesis) as client:
-        relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client)
+        patience = DEFAULT_REPLACE_SECONDS if access.pid is None else ANVIL_REPLACE_SECONDS
+        relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client, patience)
         try:
             await relayer.run(lambda event: report(describe_report(event)), POLL_SECONDS)
         except L1Error as error:

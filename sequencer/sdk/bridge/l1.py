@@ -119,4 +119,4 @@ class L1Client(Endpoint):
                         raise L1Error(f"{name} reverted; another one may have come first", "reverted")
                     return receipt
                 await anyio.sleep(POLL_SECONDS)
-        raise L1Error(f"{name} is not mined after {seconds:g} s{problem}; it may still be", "not_mined")
+        raise L1Error(f"{name} was not mined in time{problem}; it may still be", "not_mined")

@@ -25,6 +25,8 @@ from sequencer.types.primitives import Epoch, Height
 
 MAX_FEE_INCREASES = 8
 """The relayer offers at most 1.25^8, or about six times, the usual fees."""
+DEFAULT_REPLACE_SECONDS = 60.0
+RECHECK_SECONDS = 1.0
 
 EpochChangeSource: TypeAlias = Callable[[Epoch], Awaitable[EpochChange | None]]
 """Returns the proof that an epoch has ended, or None while it lasts."""
@@ -48,7 +50,7 @@ class Relayer:
         genesis_validators: Sequence[Validator],
         source: EpochChangeSource,
         *,
-        replace_seconds: float = 60.0,
+        replace_seconds: float = DEFAULT_REPLACE_SECONDS,
     ) -> None:
         """A transaction that is not mined within `replace_seconds` is sent again with higher fees."""
         self._contract = contract
@@ -59,7 +61,9 @@ class Relayer:
         self._attempt = 0
 
     @classmethod
-    def for_client(cls, contract: SettlementContract, key: bytes, client: Client) -> Self:
+    def for_client(
+        cls, contract: SettlementContract, key: bytes, client: Client, replace_seconds: float = DEFAULT_REPLACE_SECONDS
+    ) -> Self:
         """Return a relayer that takes the epoch changes from a client's nodes."""
 
         async def fetch(epoch: Epoch) -> EpochChange | None:
@@ -69,7 +73,7 @@ class Relayer:
                 client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
             return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
 
-        return cls(contract, key, client.genesis.get_committee(0).validators, fetch)
+        return cls(contract, key, client.genesis.get_committee(0).validators, fetch, replace_seconds=replace_seconds)
 
     async def step(self) -> PostedCheckpoint | None:
         """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post.
@@ -77,7 +81,7 @@ class Relayer:
         Raises:
             SequencerError: A node or the L1 failed, or the contract refused. Calling again is always safe.
         """
-        epoch = await self._contract.read("anchoredEpochs()(uint64)")
+        epoch = await self._get_epoch()
         if (change := await self._source(epoch)) is None:
             return None
         validators = self._genesis_validators
@@ -87,16 +91,29 @@ class Relayer:
             validators = previous.next_validators
         try:
             sent = await self._contract.send_checkpoint(self._key, change, validators, attempt=self._attempt)
-            receipt = await self._contract.l1.wait(sent, self._replace_seconds)
+            receipt = await self._wait(sent, epoch)
         except (L1Error, ResponseError) as error:
             if _is_pending(error):
                 self._attempt = min(self._attempt + 1, MAX_FEE_INCREASES)
-            elif await self._contract.read("anchoredEpochs()(uint64)") != epoch:
-                self._attempt = 0
+            if await self._get_epoch() != epoch:
                 return None  # Another relayer came first, or the L1 has reorganized.
             raise
         self._attempt = 0
         return PostedCheckpoint(epoch, change.commitment.height, receipt)
+
+    async def _get_epoch(self) -> Epoch:
+        return int(await self._contract.read("anchoredEpochs()(uint64)"))
+
+    async def _wait(self, transaction_hash: bytes, epoch: Epoch) -> L1Receipt:
+        """Wait for a receipt, but not for one that a reorganization or another relayer has made useless."""
+        deadline = anyio.current_time() + self._replace_seconds
+        while True:
+            is_expected = await self._get_epoch() == epoch
+            try:
+                return await self._contract.l1.wait(transaction_hash, min(RECHECK_SECONDS, self._replace_seconds))
+            except L1Error as error:
+                if not (_is_pending(error) and is_expected and anyio.current_time() < deadline):
+                    raise
 
     async def run(self, report: Callable[[PostedCheckpoint | SequencerError], object], poll_seconds: float) -> NoReturn:
         """Run until cancelled. `report` receives each posted checkpoint, and each error that differs from the last.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -84,6 +85,10 @@ class Network:
 
     async def count_anchored(self) -> int:
         return (await self.contract.get_status()).anchored_epochs
+
+    async def wait_for_pending(self, count: int) -> None:
+        while (await self.contract.l1.call("txpool_status", []))["pending"] != hex(count):
+            pass
 
     async def call(self, method: str, *parameters: object) -> None:
         await self.contract.l1.call(method, list(parameters))
@@ -182,6 +187,21 @@ async def test_relayer_posts_in_order_and_again_after_a_reorganization(network: 
     assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(3)]] == [1, 2, None]
 
 
+async def test_relayer_abandons_a_transaction_whose_predecessor_was_reorganized(network: Network) -> None:
+    relayer = network.make_relayer(replace_seconds=math.inf)
+    network.end_epoch()
+    network.end_epoch()
+    await relayer.step()
+    await network.call("evm_setAutomine", False)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(relayer.step)
+        await network.wait_for_pending(1)
+        await network.call("anvil_dropAllTransactions")
+        await network.call("anvil_reorg", 1, [])
+    await network.call("evm_setAutomine", True)
+    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(2)]] == [0, 1]
+
+
 async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: Network) -> None:
     network.end_epoch()
     results: list[PostedCheckpoint | None] = []
@@ -193,8 +213,7 @@ async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(step, KEY)
         nursery.start_soon(step, RIVAL_KEY)
-        while (await network.contract.l1.call("txpool_status", []))["pending"] != "0x2":
-            pass
+        await network.wait_for_pending(2)
         await network.call("evm_mine")
     assert (results.count(None), await network.count_anchored()) == (1, 1)
 
