@@ -11,6 +11,7 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -42,7 +43,6 @@ def light(
     the `trust` that it prints to --trust.
     """
     from sequencer.light import TrustedEpoch
-    from sequencer.light.client import format_time
     from sequencer.sdk.epoch_sync import get_time_ms
 
     with follow_node(url, genesis_file, trust) as client:
@@ -57,6 +57,13 @@ def light(
             "epochs": str(directory) if (directory := getattr(client.archive, "directory", None)) else None,
         }
     print_result(result, as_json)
+
+
+def format_time(time_ms: float) -> str:
+    """Return a Unix time in ISO 8601 form, or "never" if it is beyond the year 9000."""
+    if time_ms > 2.2e14:
+        return "never"
+    return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
 
 
 def get_state_directory(genesis: Genesis) -> Path:

@@ -15,7 +15,7 @@ from sequencer.api.encoding import from_json, parse_json, read_hex
 from sequencer.api.results import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
-from sequencer.cli.light import get_state_directory, list_evidence, open_archive
+from sequencer.cli.light import format_time, get_state_directory, list_evidence, open_archive
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, UnknownEpochError, VerificationError
 from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
@@ -39,7 +39,7 @@ from sequencer.light import (
     verify_trusted,
 )
 from sequencer.light.chain import VerifiedBlock
-from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age, format_time
+from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age
 from sequencer.light.receipts import get_transaction_hashes
 from sequencer.light.trust import is_development_network
 from sequencer.sdk.epoch_sync import get_time_ms

@@ -6,7 +6,6 @@ It does no I/O and reads no clock. Callers fetch the proofs of epoch changes, an
 from __future__ import annotations
 
 import math
-from datetime import UTC, datetime
 from typing import Protocol
 
 from sequencer.crypto.signatures import Verifier
@@ -141,9 +140,9 @@ class LightClient:
         """Raise `TrustExpiredError` if the client can no longer learn anything without a newer starting point."""
         if self.trust is None and now_ms >= (expiry := self.get_expiry(self.archive.end)):
             raise TrustExpiredError(
-                f"trust in the committee of epoch {self.archive.end} expired at {format_time(expiry)}, so it may have "
-                "withdrawn its stake; get a recent EPOCH:0xDIGEST from a source that you trust, such as `sequencer "
-                "light` on your own node, and pass it as --trust or as the SDK's `trust`",
+                f"trust in the committee of epoch {self.archive.end} expired {_describe_age(now_ms - expiry)}, so it "
+                "may have withdrawn its stake; get a recent EPOCH:0xDIGEST from a source that you trust, such as "
+                "`sequencer light` on your own node, and pass it as --trust or as the SDK's `trust`",
                 check="trust.expired",
             )
 
@@ -202,8 +201,8 @@ class LightClient:
         if now_ms >= (expiry := self.get_expiry(epoch)):
             self.check_trust(now_ms)
             raise VerificationError(
-                f"certificate: trust in the committee of epoch {epoch} expired at {format_time(expiry)}, so it could "
-                "have signed anything since",
+                f"certificate: trust in the committee of epoch {epoch} expired {_describe_age(now_ms - expiry)}, so it "
+                "could have signed anything since",
                 check="certificate.unbonded",
             )
 
@@ -226,11 +225,9 @@ def check_age(block: VerifiedBlock, now_ms: int, max_age_seconds: float) -> None
         )
 
 
-def format_time(time_ms: float) -> str:
-    """Return a Unix time in ISO 8601 form, or "never" if it is beyond the year 9000."""
-    if time_ms > 2.2e14:
-        return "never"
-    return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
+def _describe_age(age_ms: float) -> str:
+    days = age_ms / 86_400_000
+    return f"{days:.0f} days ago" if days >= 2 else f"{age_ms / 1000:.0f} s ago"
 
 
 def _check_trusted(change: EpochChange, trust: TrustedEpoch) -> None:

@@ -332,10 +332,10 @@ class NodeBackend:
         current = self._replica.committee
         if epoch is None or epoch == current.epoch:
             return current
-        if epoch == 0 or epoch >= current.epoch - 1:
+        if epoch == 0 or abs(epoch - current.epoch) == 1:
             return self._replica.engine.committees.get_committee(epoch)
         if (change := await self._read(self._reader.epoch_changes.get, epoch - 1)) is None:
-            raise UnknownEpochError(f"epoch: this node lacks the proof that names the committee of {epoch}", epoch)
+            raise UnknownEpochError(f"epoch: this node does not know the committee of epoch {epoch}", epoch)
         return change.get_next_committee()
 
     async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:

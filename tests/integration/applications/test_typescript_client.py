@@ -24,7 +24,7 @@ TSC = NODE_MODULES / "typescript/bin/tsc"
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm"
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
-    *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof"),
+    *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),
 }
 
 

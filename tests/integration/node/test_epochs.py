@@ -30,7 +30,7 @@ async def wait_for(cluster: NodeCluster, name: str, condition: Callable[[StatusR
             while True:
                 if condition(status := await client.get_status()):
                     return status
-                await trio.sleep(0.05)
+                await trio.lowlevel.checkpoint()
 
 
 async def test_E8_clients_verify_across_epochs_and_a_restart_of_all_validators(

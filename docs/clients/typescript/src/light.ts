@@ -155,9 +155,10 @@ export class LightClient {
   }
 
   #isExpired(epoch: bigint): boolean {
+    if (!this.#isExpiring) return false;
     const { epochMs, unbondingMs } = this.genesis.parameters;
     const startMs = this.#ends.get(epoch - 1n)?.closing.timeMs ?? this.genesis.timeMs + epoch * BigInt(epochMs);
     const endMs = this.#ends.get(epoch)?.closing.timeMs ?? startMs + BigInt(epochMs);
-    return this.#isExpiring && BigInt(this.#now()) >= endMs + (BigInt(unbondingMs) * 2n) / 3n;
+    return BigInt(this.#now()) >= endMs + (BigInt(unbondingMs) * 2n) / 3n;
   }
 }
