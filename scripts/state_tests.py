@@ -29,6 +29,7 @@ from sequencer.ethereum.transaction import InvalidTransactionError, Transaction,
 from sequencer.ethereum.trie import compute_trie_root
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.execution.vm.evm.execution import Environment, run_to_end
 from sequencer.execution.vm.evm.pyevm.interpreter import execute_transaction
 from sequencer.execution.vm.evm.vm import EvmVM
@@ -41,7 +42,7 @@ from sequencer.types.parameters import Parameters
 
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
-CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0)
+CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False))
 
 
 def main() -> int:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Exit, Option, Typer
 
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.keys import read_passphrase
 
@@ -59,7 +59,7 @@ def accuse(
 
     Validators do this automatically with the evidence that they hold.
     """
-    from sequencer.cli.verification import MAX_FILE_BYTES, read_file, split_entries
+    from sequencer.cli.verification import MAX_FILE_BYTES, split_entries
     from sequencer.cli.wallet import run_with_wallet
 
     evidence, *others = split_entries(read_file(file, MAX_FILE_BYTES)).values()
