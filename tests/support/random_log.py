@@ -50,10 +50,7 @@ def assert_equal_states(harness: EngineHarness, reference: ReferenceInterpreter)
     snapshot = {entry.namespace: get_state(harness, entry.namespace) for entry in harness.blocks[-1].exec_entries}
     for rollup, state in reference.states.items():
         assert snapshot[rollup] == state, f"state of rollup {rollup} differs from the reference"
-    system = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
-    system.update({f"sequence/{p.hex()}/{channel}": n for (p, channel), n in reference.sequences.items()})
-    system |= {"burned": reference.burned, "state_bytes": reference.state_bytes, **reference.reserves.entries}
-    assert snapshot[0] == {key: amount for key, amount in system.items() if amount}, "the system state differs"
+    assert snapshot[0] == reference.system_state, "the system state differs"
 
 
 def get_state(harness: EngineHarness, namespace: int) -> dict[str, object]:

@@ -7,6 +7,9 @@ import pytest
 from sequencer.codec import encode
 from sequencer.errors import DecodeError
 from sequencer.types.block import FinalizedBlock
+from sequencer.types.epoch_change import EpochChange, L1Certificate
+from sequencer.types.inbox import SegmentVote
+from sequencer.types.l1 import BridgeState, L1Vote
 from sequencer.types.peer_messages import (
     FIXED_SIZE_TYPES,
     MESSAGE_NUMBERS,
@@ -14,9 +17,11 @@ from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
     Channel,
+    EpochChanges,
     GetBatches,
     GetBlockHeaders,
     GetCertificates,
+    GetEpochChanges,
     GetSnapshot,
     GetSnapshotChunk,
     Have,
@@ -35,13 +40,18 @@ from sequencer.types.peer_messages import (
 from sequencer.types.vote import VoteKind
 from tests.support.committee import SigningCommittee, name_digest, set_tip, tip
 from tests.support.errors import raises
-from tests.support.snapshots import make_manifest
+from tests.support.snapshots import make_chain, make_manifest
 
 VALIDATORS = SigningCommittee()
 CHAIN = VALIDATORS.chain(1, 2)
 HEADER = VALIDATORS.child(VALIDATORS.root, cut=set_tip(VALIDATORS.root.cut, 1, tip(CHAIN[1])))
 FINAL = VALIDATORS.certify(VoteKind.FINALIZE, 1, HEADER.digest)
 HAVE = Have((HaveEntry(1, 2, CHAIN[1].digest),), (0, 0, 0, 0))
+CERTIFIED = make_chain(VALIDATORS, HEADER, 1)
+L1_CERTIFICATE = L1Certificate(BridgeState(name_digest("root"), 5, 1, name_digest("inbox")), b"\x01", (bytes(65),))
+CHANGE = EpochChange(
+    CERTIFIED.commitments[0], CERTIFIED.certificate, VALIDATORS.committee.validators[:1], L1_CERTIFICATE
+)
 MESSAGES: list[PeerMessage] = [
     Hello(
         PROTOCOL_VERSION,
@@ -75,6 +85,10 @@ MESSAGES: list[PeerMessage] = [
     GetSnapshotChunk(8, 1),
     SnapshotChunk(8, 1, b"state"),
     GetCertificates(3, 40),
+    GetEpochChanges(2),
+    EpochChanges((CHANGE,)),
+    L1Vote(0, bytes(65)),
+    SegmentVote(0, 3, name_digest("inbox"), bytes(64)),
 ]
 
 
