@@ -72,7 +72,7 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     expect(page.locator(".figure", has_text="Latency").locator("strong")).not_to_have_text("–")
     expect(page.locator("#controls")).to_be_hidden()
     expect(page.locator("#committee tbody tr")).to_have_count(2)
-    expect(page.locator("#epochs")).to_contain_text("No change")  # A seeded devnet's first block ends epoch 0.
+    expect(page.locator("#epochs")).to_contain_text("has not ended yet")
     expect(page.locator("#stakes tr", has_text="val0")).to_contain_text("serving")
     expect(page.locator("#slashings")).to_contain_text("No validator has been slashed")
 
