@@ -29,7 +29,7 @@ from sequencer.devnet.faults.methods import invoke
 from sequencer.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
 from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
 from sequencer.errors import SequencerError
-from sequencer.node.home import Home
+from sequencer.node.home import Home, compute_peer_ids
 from sequencer.node.process import stop_on_closed_stdin
 from sequencer.rpc.jsonrpc import Invoke
 from sequencer.sdk.client import Client
@@ -182,14 +182,16 @@ class Supervisor:
     async def _check_validators(self) -> tuple[str, bool]:
         """Count the running members of the current committee. Those that joined later are assumed to be running."""
         genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if child.is_running]
-        powers = {validator.name: validator.power for validator in genesis.validators}
+        powers = {validator.open: validator.power for validator in genesis.validators}
         if urls:
             with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
                 async with Client(urls, genesis) as client:
                     committee = await client.call("seq_validators", {})
-                powers = {validator["name"]: validator["power"] for validator in committee["validators"]}
-        stopped = {child.name for child in self.children if not child.is_running}
-        running = [power for name, power in powers.items() if name not in stopped]
+                powers = {each["open"]["peer_id"]: each["power"] for each in committee["validators"]}
+        # A validator that has returned with a new home has its old name, but other hosts.
+        nodes = zip(self.homes, self.children, strict=True)
+        stopped = {compute_peer_ids(home.keys)["open"] for home, child in nodes if not child.is_running}
+        running = [power for peer_id, power in powers.items() if peer_id not in stopped]
         return f"{len(running)} of {len(powers)} validators", 3 * sum(running) > 2 * sum(powers.values())
 
     def _check_executors(self, name: str) -> tuple[str, bool]:
