@@ -10,6 +10,7 @@ earlier bundles or for a certificate of a rollup's result.
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping, Sequence
+from typing import cast
 
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.inbox import admit_segment
@@ -145,7 +146,8 @@ class BlockRun:
                         next(self._paused)
                     break
                 except StopIteration as finished:
-                    result, self._paused, max_work = finished.value, None, 0  # Lets the caller flush between items.
+                    result = cast(ItemResult, finished.value)
+                    self._paused, max_work = None, 0  # Lets the caller flush between items.
             self.results.append(result)
             self.leaves.add(checked, result.item_id)
             if work >= max_work or self._coordinator.has_queued_items:
