@@ -1,6 +1,6 @@
 """Check that the simulator's checkers kill every mutant (a deliberate bug in the product).
 
-    uv run python scripts/mutants.py [--only NAME,NAME] [--seeds N] [--workers N] [--diff] [--json]
+    uv run python scripts/mutants.py [--only NAME,NAME] [--seeds N] [--workers N] [--diff] [--record] [--json]
     uv run python scripts/mutants.py --vectors [--only NAME,NAME] [--handlers NAME,NAME] [--json]
 
 The exit status is 1 if a mutant survives, if it violates an unexpected rule, or if the unmodified product fails the
@@ -13,14 +13,18 @@ less than 90 % of the mutants in voting, ordering and execution, or if the unmod
 from __future__ import annotations
 
 import argparse
+import ast
 import json
+import re
 import sys
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict
 from functools import partial
+from pathlib import Path
 
 from sequencer.conformance.mutation import find_failing_case, run_controls, select_cases
 from sequencer.conformance.vectors import Json, VectorFile, read_vectors
+from sequencer.simulation.mutants import catalogue
 from sequencer.simulation.mutants.catalogue import GROUPS, MUTANTS
 from sequencer.simulation.mutants.edits import format_diff
 from sequencer.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
@@ -36,6 +40,7 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=DEFAULT_MAX_SEEDS, help="seeds to try after the recorded one")
     parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
     parser.add_argument("--diff", action="store_true", help="print each mutant's diff instead of running it")
+    parser.add_argument("--record", action="store_true", help="write the seeds that killed them to the catalogue")
     parser.add_argument("--json", action="store_true", help="print the results as JSON")
     parser.add_argument("--vectors", action="store_true", help="run the conformance vectors instead of the simulator")
     parser.add_argument("--handlers", metavar="NAMES", help="with --vectors: comma-separated handlers (default: all)")
@@ -55,7 +60,7 @@ def main() -> int:
         if unknown := [name for name in handlers if name not in files]:
             parser.error(f"--handlers: unknown name {unknown[0]!r}; choose from {', '.join(files)}")
         return run_vectors(mutants, [files[name] for name in handlers], arguments.json)
-    results = run_all(mutants, arguments.seeds, arguments.workers)
+    results = run_all(mutants, arguments.seeds, arguments.workers, arguments.record)
     killed = len(mutants) - len({result.name for result in results if not result.passed})
     if arguments.json:
         print(json.dumps({"mutants": len(mutants), "killed": killed, "results": list(map(asdict, results))}))
@@ -64,16 +69,29 @@ def main() -> int:
     return 0 if killed == len(mutants) else 1
 
 
-def run_all(mutants: list[Mutant], max_seeds: int, workers: int) -> list[MutantResult]:
+def run_all(mutants: list[Mutant], max_seeds: int, workers: int, is_recorded: bool) -> list[MutantResult]:
     """Run the mutants in worker processes, printing progress to standard error."""
     results: list[MutantResult] = []
     with ProcessPoolExecutor(workers) as pool:
         for batch in pool.map(partial(run_mutant, max_seeds=max_seeds), mutants):
             results += batch
+            if is_recorded and batch[0].status == "killed" and batch[0].seed not in (None, MUTANTS[batch[0].name].seed):
+                record_seed(batch[0])
             for result in batch:
                 run = f"n={result.validators}" + ("" if result.seed is None else f" seed={result.seed}")
                 print(f"{result.name:34}{result.status:15}{run:15}{result.rule:5}{result.detail[:90]}", file=sys.stderr)
     return results
+
+
+def record_seed(result: MutantResult) -> None:
+    """Set the seed in the mutant's entry. The catalogue may need `ruff format` afterwards."""
+    path = Path(catalogue.__file__)
+    source = path.read_text(encoding="utf-8")
+    calls = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call) and node.args)
+    call = next(node for node in calls if ast.unparse(node).startswith(f"Mutant({result.name!r}"))
+    entry = ast.get_source_segment(source, call) or ""
+    rest = re.sub(r",\s*seed=\d+", "", entry)[:-1].rstrip().removesuffix(",")
+    path.write_text(source.replace(entry, f"{rest}, seed={result.seed})"), encoding="utf-8")
 
 
 def run_vectors(mutants: list[Mutant], files: list[VectorFile], as_json: bool) -> int:

@@ -42,7 +42,7 @@ class VoteSigner:
         self._signer = signer
         self.can_sign = signer is not None
         """False on full nodes and observers, and after an alarm."""
-        # mutant: old_epoch_wal, vote_log_not_restored
+        # mutant: old_epoch_wal.1, vote_log_not_restored
         self.logged = tuple(
             record for record in log if record.epoch == epoch and record.kind in RecordKind and _is_view_record(record)
         )

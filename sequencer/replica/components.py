@@ -164,6 +164,7 @@ class Components:
         self, recovery: RecoveredState, head: BlockHeader, previous: Components | None
     ) -> None:
         config, genesis, epoch = self.config, self.config.genesis, self.committee.epoch
+        # mutant: old_epoch_wal.2
         self.stored = select_epochs(recovery, lambda each: each == epoch)
         """The stored records of this epoch."""
         self._stored_later: RecoveredState = select_epochs(recovery, lambda each: each > epoch)

@@ -22,6 +22,7 @@ FIELDS = {
     "simulated_seconds",
     "heights",
     "median_heights",
+    "epoch_changes",
     "external",
     "transactions_final",
     "bundles_committed",

@@ -4,7 +4,7 @@ Each entry gives the mutant's name, the rule that it breaks and an `Edit(pattern
 statement that carries the comment `# mutant: NAME`. In a pattern, `$X` captures an expression and `$_` matches
 anything. `DROP` removes a call, and `NEVER` and `ALWAYS` force a condition.
 
-To add a mutant, tag a statement, add an entry, and record the seed that `scripts/mutants.py --only NAME` prints.
+To add a mutant, tag a statement, add an entry, and run `scripts/mutants.py --only NAME --record` to store its seed.
 Add `--diff` to see the change. Avoid product identifiers in edits, so that the entry survives renames.
 """
 
@@ -258,7 +258,11 @@ _LIVENESS = (
     Mutant("vote_not_logged", "D1", DROP),
     Mutant("certificates_not_logged", "D1", NEVER),
     Mutant(
-        "old_epoch_wal", "R1", Edit("$_ == $_", "True"), scenario=scenarios.log_of_another_epoch, scenario_only=True
+        "old_epoch_wal",
+        "R1",
+        (Edit("$_ == $_", "True"), Edit("$_ == $_", "True")),
+        scenario=scenarios.log_of_another_epoch,
+        scenario_only=True,
     ),
     Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), seed=4, killed_by=("R1", "V12")),
 )
