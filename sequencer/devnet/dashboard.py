@@ -32,6 +32,8 @@ _READS = (
     methods.VOTES,
     methods.BRIDGE_STATUS,
     methods.GET_EPOCH_CHANGES,
+    methods.GET_STAKES,
+    methods.GET_SLASHINGS,
     methods.GET_BLOCK,
     methods.GET_BLOCKS,
     methods.GET_BUNDLE_RECEIPT,

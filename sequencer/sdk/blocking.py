@@ -156,6 +156,7 @@ class SyncClient(BlockingProxy[Client]):
     # Type checkers derive these signatures from `Client`, which they cannot do for `__getattr__`.
     fetch_genesis = _blocking(Client.fetch_genesis)
     sync_epochs = _blocking(Client.sync_epochs)
+    verify = _blocking(Client.verify)
     verify_receipt = _blocking(Client.verify_receipt)
     call = _blocking(Client.call)
     request = _blocking(Client.request)
