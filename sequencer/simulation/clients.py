@@ -87,7 +87,7 @@ class Clients(Observer):
         if isinstance(message, Proposal) and message.header.is_closing and message.header.epoch > self._closing_epoch:
             self._closing_epoch = message.header.epoch
             if self._nodes and self._scheduler.now_us <= STOP_US:
-                self._scheduler.call_after(1, self._submit, (self._make_item(), self._make_item()))
+                self._scheduler.call_after(1, self._submit, (self.make_item(), self.make_item()))
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for each in response.submissions if node.index in self._reliable else ():
@@ -124,7 +124,7 @@ class Clients(Observer):
         if self._scheduler.now_us > STOP_US:
             return
         limit = MAX_SUBMISSION_ITEMS // (2 if self._history.genesis.item_rules.executor_sets else 1)
-        items = tuple(self._make_item() for _ in range(self._rng.randint(1, limit)))
+        items = tuple(self.make_item() for _ in range(self._rng.randint(1, limit)))
         self._submit(items)
         if self._rng.random() < DUPLICATE_SHARE:
             self._submit(items)
@@ -132,7 +132,8 @@ class Clients(Observer):
         wait_us = min(int(self._rng.expovariate(1.0) * INTERVAL_US) + 1, longest_us)
         self._scheduler.call_after(wait_us, self._submit_next)
 
-    def _make_item(self) -> bytes:
+    def make_item(self) -> bytes:
+        """Return a new transaction, which the clients resend until it is final if it must be included."""
         item = self.workload.make_item(max(self._history.log, default=0))
         checked = self._check(item)
         if isinstance(checked, SignedBundle):
@@ -145,7 +146,7 @@ class Clients(Observer):
     def _must_be_included(self, bundle: Bundle) -> bool:
         """Return whether the bundle is funded and never expires, so the network must eventually include it."""
         is_open = bundle.valid_from == 0 and bundle.valid_until >= FOREVER
-        return is_open and bundle.payer in self._reference.fee_balances
+        return is_open and self._reference.fee_balances.get(bundle.payer, 0) > 0
 
     def _retry(self) -> None:
         """Drop the transactions that are final and resend the others to random validators."""

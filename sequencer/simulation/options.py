@@ -99,6 +99,10 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
         return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
 
+    def has_l1(self, seed: int) -> bool:
+        """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""
+        return self.has_epochs(seed) and seed % 100 >= 50
+
     def count_nodes(self, seed: int) -> int:
         """Return the number of nodes that are or can become validators."""
         return self.validators + CANDIDATE_COUNT * self.has_epochs(seed)

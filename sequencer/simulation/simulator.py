@@ -15,6 +15,7 @@ from functools import cache, partial
 
 from p2p.addresses import encode_peer_id
 from sequencer.crypto.signatures import SCHEME
+from sequencer.ethereum.transaction import get_address
 from sequencer.replica.config import ReplicaConfig
 from sequencer.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, FEE_BALANCE, GenesisAllocation
 from sequencer.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
@@ -32,6 +33,7 @@ from sequencer.simulation.checkers.epochs import EpochChecker
 from sequencer.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
 from sequencer.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
 from sequencer.simulation.checkers.history import RunHistory, Violation
+from sequencer.simulation.checkers.inbox import InboxChecker
 from sequencer.simulation.checkers.monitors import make_monitors
 from sequencer.simulation.checkers.progress import BanChecker, InclusionChecker, NodeHealthChecker, ProgressChecker
 from sequencer.simulation.checkers.staking import StakingChecker
@@ -45,6 +47,7 @@ from sequencer.simulation.faults.fault import Fault
 from sequencer.simulation.faults.injector import FaultInjector
 from sequencer.simulation.faults.plan import plan_faults
 from sequencer.simulation.faults.roles import draw_roles
+from sequencer.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
 from sequencer.simulation.operators import Operators, make_hosts
 from sequencer.simulation.options import (
     EPOCH_LENGTHS_MS,
@@ -180,6 +183,12 @@ class Simulation:
         self.network.find_route = self._find_route
         rng = random.Random(f"{seed}/operators")
         self.operators = Operators(self.scheduler, rng, scheme, self.history, self.reference, self.nodes)
+        rng = random.Random(f"{seed}/l1")
+        self.l1 = SimulatedL1(self.scheduler, rng, self.history, scheme, allocation, self.clients.make_item)
+        self.inbox = InboxChecker(self.history, lambda: self.l1.finalized_entries, self._check_item)
+        if self.genesis.l1 is not None:
+            self.observers.add(self.l1)
+            self.observers.add(self.inbox)
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
@@ -255,12 +264,13 @@ class Simulation:
     def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
         self.history.owners[signer.public_key] = index
-        config = ReplicaConfig(self.genesis, (PrivateKeys(signer),), self._verifier, cached_check=self._check_item)
+        keys = PrivateKeys(signer, make_l1_key(index))
+        config = ReplicaConfig(self.genesis, (keys,), self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
         recording_signer = RecordingSigner(signer, self.history)
         environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
-        config = replace(config, keys=(PrivateKeys(recording_signer),))
+        config = replace(config, keys=(replace(keys, signer=recording_signer),))
         node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
         node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
         return node
@@ -278,6 +288,8 @@ class Simulation:
         self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
         if self._has_epochs:
             self.operators.start(self.roles)
+        if self.genesis.l1 is not None:
+            self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
         self.executors.recovery.start(self.correct)
         if self.correct:
             self._check_bounds(0)
@@ -331,13 +343,14 @@ class Simulation:
         self.epochs.check_end(self.correct)
         self.staking.check_end()
         self.executors.recovery.check_end()
+        self.inbox.check_end([node for node in self.correct if node.index not in self.roles.unreliable])
 
     def _count_fired(self) -> dict[str, int]:
         rare = Counter(
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
         )
-        rare += self.staking.count_changes()
+        rare += self.staking.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
     def _make_result(self) -> SeedResult:
@@ -378,6 +391,8 @@ def make_genesis(
     for index, power in enumerate(options.get_powers()):
         votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
         validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
+    if options.has_l1(seed):
+        validators = [replace(each, l1_address=get_address(make_l1_key(i))) for i, each in enumerate(validators)]
     operators = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
@@ -393,4 +408,5 @@ def make_genesis(
         rollups=allocation.rollups,
         fee_balances=tuple(sorted((*allocation.fee_balances, *operators))),
         parameters=parameters,
+        l1=L1_CONFIG if options.has_l1(seed) else None,
     )

@@ -33,8 +33,9 @@ class AssetChecker(LogObserver):
         for decision in block.decisions:
             item = self._ordered.get(decision.item_id) if decision.status is Status.COMMIT else None
             if isinstance(item, CrossRollupMessage):
-                self._held[item.source, item.asset] -= item.amount
-                self._in_outbox[item.source, item.asset] -= item.amount
+                if not item.is_deposit:
+                    self._held[item.source, item.asset] -= item.amount
+                    self._in_outbox[item.source, item.asset] -= item.amount
                 self._held[item.destination, item.asset] += item.amount
             elif isinstance(item, Bundle):
                 for leg in item.legs:

@@ -100,6 +100,8 @@ class EpochRouter(Observer):
         """The epoch that each node is in."""
         self._installs: dict[int, tuple[InstallSnapshot, list[Event | None]]] = {}
         """The snapshots being installed, with the events that each replica defers meanwhile (R2)."""
+        self._greeted_in: dict[int, dict[int, Epoch]] = {}
+        """For each node, the highest epoch in a HELLO of each connected peer."""
         self._get_instance(0)
 
     def _get_instance(self, epoch: Epoch) -> _Instance:
@@ -124,6 +126,7 @@ class EpochRouter(Observer):
     def on_started(self, node: SimulatedNode) -> None:
         assert node.replica is not None
         self._installs.pop(node.index, None)
+        self._greeted_in[node.index] = {}
         self._enter(node, node.replica.committee.epoch)
 
     def _enter(self, node: SimulatedNode, epoch: Epoch) -> None:
@@ -133,6 +136,8 @@ class EpochRouter(Observer):
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         """Split the effects where the node enters another epoch."""
+        if self._is_outdated_hello(node, event):
+            event = Continued()
         install = self._installs.pop(node.index, None) if isinstance(event, SnapshotInstalled) else None
         if not effects and node.index in self._installs:
             self._installs[node.index][1].append(event)
@@ -150,6 +155,16 @@ class EpochRouter(Observer):
                 else:
                     self._replay(node, *install)
         self._forward(node, event, effects[start:])
+
+    def _is_outdated_hello(self, node: SimulatedNode, event: Event | None) -> bool:
+        """Return whether the event is a HELLO that the replica ignores, because it has a later epoch's (E6)."""
+        greeted_in = self._greeted_in.setdefault(node.index, {})
+        if isinstance(event, PeerDisconnected):
+            greeted_in.pop(event.peer, None)
+        if not (isinstance(event, MessageReceived) and isinstance(event.message, Hello)):
+            return False
+        greeted_in[event.peer] = max(greeted_in.get(event.peer, 0), event.message.epoch)
+        return event.message.epoch < greeted_in[event.peer]
 
     def _replay(self, node: SimulatedNode, install: InstallSnapshot, deferred: Sequence[Event | None]) -> None:
         """Show a new epoch the messages that arrived while the node was installing a snapshot."""

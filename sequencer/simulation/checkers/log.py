@@ -10,7 +10,8 @@ from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import CheckedItem, SignedBundle
+from sequencer.types.inbox import Deposit, ListedEntry
+from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.types.primitives import Digest
 
 
@@ -27,11 +28,15 @@ class LogObserver(Observer, ABC):
         if block.header.height != self._height + 1 or block.header.height not in self._history.log:
             return
         self._height += 1
-        for item in map(self._check_item, self._history.get_items(self._height)):
+        items = list(map(self._check_item, self._history.get_items(self._height)))
+        items += [entry for item in items if isinstance(item, CertifiedSegment) for _, entry in item.items]
+        for item in items:
             if isinstance(item, SignedBundle):
                 self._ordered[item.id] = item.bundle
             elif isinstance(item, MessageDelivery):
                 self._ordered[item.message.id] = item.message
+            elif isinstance(item, ListedEntry) and isinstance(item.entry, Deposit):
+                self._ordered[item.id] = item.entry.to_message(item.index)
         self.on_block(block)
 
     @abstractmethod
