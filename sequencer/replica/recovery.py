@@ -18,6 +18,7 @@ from sequencer.replica.snapshot_schedule import SnapshotSchedule
 from sequencer.types.batch import decode_payload
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.executed import ExecutedBlock
+from sequencer.types.item import is_inbox_item
 from sequencer.types.primitives import Cut, Epoch, Tip, ValidatorIndex
 from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
 
@@ -88,9 +89,10 @@ def execute_block(
     requires valid signatures, so those are not verified again. A finalized block can also contain forged items.
     """
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
-    engine.begin(
-        block.header, [(item, config.check_item(item, is_verified=i in admitted)) for i, item in enumerate(items)]
-    )
+    # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
+    end = next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
+    checked = [(item, config.check_item(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
+    engine.begin(block.header, checked)
     while not engine.step(max(1, len(items))):
         pass
     return engine.finish()

@@ -13,9 +13,11 @@ from sequencer.replica.recovery import recover
 from sequencer.replica.snapshot_schedule import SnapshotLimits, SnapshotSchedule
 from sequencer.types.batch import encode_payload
 from sequencer.types.block import FinalizedBlock
+from sequencer.types.inbox import Deposit, ForcedItem
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.recovery import EMPTY_RECOVERY
-from tests.support.execution import ALPHA, BOB, GENESIS, EngineHarness, make_child, make_leg, transfer
+from tests.support.execution import ALPHA, BOB, GENESIS, EngineHarness, make_child, make_leg, transfer, verify_token
+from tests.support.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
 from tests.support.store import ChainBuilder, make_batch, make_executed
 
 
@@ -34,6 +36,24 @@ def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
     (executed,) = recover(ReplicaConfig(GENESIS, (), verify), stored, lambda *_: None).replayed
     assert [result.reason for result in executed.results] == ["", "BAD_SIGNATURE"]
     assert verified == [bytes(64)]
+
+
+@pytest.mark.parametrize("is_forced", [True, False])
+def test_R1_replay_rejects_a_forged_item_within_or_after_an_inbox_item(is_forced: bool) -> None:
+    genesis = add_l1(GENESIS)
+    harness = EngineHarness(genesis)
+    forged = harness.check(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 5))))[0][:-64] + bytes(64)
+    entry = ForcedItem(L1_SENDER, forged) if is_forced else Deposit(L1_SENDER, ALPHA, BOB, 1)
+    items = [certify_segment(genesis, make_next_segment(harness.engine, entry)), forged]
+    block = FinalizedBlock(
+        make_child(genesis.header), None, (replace(make_batch(0, 1), payload=encode_payload(items)),)
+    )
+    config, stored = ReplicaConfig(genesis, (), verify_token), replace(EMPTY_RECOVERY, blocks=[block])
+    (first,) = recover(config, stored, lambda *_: None).replayed
+    assert [result.reason for result in first.results] == ["", "BAD_SIGNATURE" if is_forced else "", "BAD_SIGNATURE"]
+    admitted = {result.index for result in first.results if result.status is not Status.INADMISSIBLE}
+    (second,) = recover(config, replace(stored, get_admitted_items=lambda header: admitted), lambda *_: None).replayed
+    assert second.commitment == first.commitment
 
 
 @pytest.mark.parametrize(
