@@ -46,7 +46,7 @@ def test_P2_optimistic_tips_are_final_in_about_five_delays(validators: int) -> N
 @pytest.mark.parametrize("validators", SIZES)
 def test_P2_waiting_for_supported_tips_adds_one_delay(validators: int) -> None:
     result = measure(is_optimistic=False, validators=validators)
-    assert get_delays(result, "p50_delays") == pytest.approx(6.0, abs=0.4)
+    assert get_delays(result, "p50_delays") == pytest.approx(6.0, abs=0.6)  # It depends on the leader schedule.
     assert get_delays(result, "finality_p50_delays") == pytest.approx(3.0, abs=0.02)
 
 

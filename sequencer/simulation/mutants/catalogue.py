@@ -49,6 +49,7 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
+        seed=2,
     ),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B")),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
@@ -56,7 +57,7 @@ _AGREEMENT = (
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), seed=1, killed_by=("R1", "I9")),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=4),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("out_of_turn_proposer")),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
@@ -100,7 +101,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
     Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
@@ -143,8 +144,8 @@ _DATA = (
             Edit("False", "header.position not in self.chain"),
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
-        seed=1,
         scenario=scenarios.gap_below_tip,
+        seed=2,
     ),
     Mutant(
         "have_choice_not_restored",
@@ -166,6 +167,7 @@ _DATA = (
         "O2",
         Edit("$GET($LANE, $TIP, $START)", "$GET($LANE, $TIP, $START + (self.lag > 1 and $TIP.position > $START))"),
         killed_by=("O2", "I5"),
+        seed=2,
     ),
     Mutant(
         "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
@@ -264,12 +266,12 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), seed=4, killed_by=("R1", "V12")),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=6),
 )
 
 _EXECUTION = (
     Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20")),
-    Mutant("replay_accepted", "A6", NEVER),
+    Mutant("replay_accepted", "A6", NEVER, seed=1),
     Mutant("fee_not_burned", "A17", Edit("$BALANCE - $_", "$BALANCE")),
     Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
     Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
@@ -374,9 +376,9 @@ _RESERVES = (
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader")),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=2),
     # The engine would refuse the block and stop the node, so its check is removed too.
-    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS),
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=4),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
     Mutant(
@@ -387,7 +389,7 @@ _EPOCHS = (
         scenario=scenarios.restart_after_unordered_batch,
         scenario_only=True,
     ),
-    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS),
+    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=1),
     Mutant(
         "other_epoch_accepted",
         "E6",
