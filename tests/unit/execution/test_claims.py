@@ -76,6 +76,28 @@ def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remaind
     assert list_payable(claims, RECOVERY) == [(REMAINDER, burned)]
 
 
+def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether() -> None:
+    chain, funds, predeploy = ClaimsHarness(), 10**9, "73" + WITHDRAWALS_ADDRESS.hex()
+    chain.enter(deposit(EVM, funds, evm.ALICE), deposit(EVM, 5, WITHDRAWALS_ADDRESS), deposit(EVM, 7, bytes(20)))
+    init_codes = [
+        "30ff",  # SELFDESTRUCT to itself
+        f"{predeploy}ff",  # SELFDESTRUCT to the predeploy
+        f"73{PAYEE.hex()}ff",
+        f"5f5f5f5f{predeploy}5af4" * 2,  # DELEGATECALL to the predeploy, which sees the same value twice
+        f"5f5f5f5f34{predeploy}5af2" * 2,  # CALLCODE
+    ]
+    fields = {"chain_id": evm.CHAIN_A, "gas": 200_000, "max_fee_per_gas": BASE_FEE + 3, "max_priority_fee_per_gas": 3}
+    creations = (
+        Transaction(sender=evm.ALICE, nonce=nonce, to=b"", value=2 * WEI_PER_GWEI, data=bytes.fromhex(code), **fields)  # type: ignore[arg-type]
+        for nonce, code in enumerate(init_codes)
+    )
+    claims = chain.close(*map(evm.encode_plain, creations))
+    assert [each.is_success for each in chain.blocks[-1].evm_blocks[0].transactions] == [True] * 5
+    assert list_payable(claims, PAYEE) == [(BALANCE, 2)]
+    assert [kind for kind, _ in list_payable(claims, evm.ALICE)] == [BALANCE]
+    assert list_payable(claims, WITHDRAWALS_ADDRESS) == list_payable(claims, bytes(20)) == []
+
+
 def test_S5_checkpoint_reports_the_ether_tree_also_after_a_restart() -> None:
     chain = ClaimsHarness()
     assert chain.enter(deposit(ALPHA, 5), deposit(99, 7)) == ["COMMIT", "BAD_DESTINATION"]
