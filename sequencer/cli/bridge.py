@@ -128,7 +128,7 @@ def withdraw(
                 raise CommandError("--from: expected a key or a devnet account, not an address")
             signer = key if owner is None else wallet.accounts[owner]
             height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount))
-            print_diagnostic(f"withdrawn at height {height}; `bridge withdraw` without arguments resumes from here")
+            print_diagnostic(f"withdrawn at height {height}; `bridge withdraw --to 0x{payee.hex()}` resumes from here")
             try:
                 await bridge.wait_until_anchored(height, wait)
             except L1Error as error:
