@@ -9,7 +9,16 @@ from typing import Annotated
 
 from typer import Argument, Exit, Option
 
-from sequencer.cli.common import BundleId, CommandError, ExitCode, JsonFlag, RpcUrl, call_node, require_known
+from sequencer.cli.common import (
+    BundleId,
+    CommandError,
+    ExitCode,
+    JsonFlag,
+    RpcUrl,
+    call_node,
+    read_genesis,
+    require_known,
+)
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.errors import DecodeError
@@ -167,7 +176,7 @@ def verify(
     Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
     """
     from sequencer.api.encoding import read_hex
-    from sequencer.cli.verification import OfflineVerifier, read_genesis, verify_path
+    from sequencer.cli.verification import OfflineVerifier, verify_path
 
     verifier = OfflineVerifier(read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded)
     try:

@@ -44,7 +44,7 @@ from sequencer.light.receipts import get_transaction_hashes
 from sequencer.light.trust import is_development_network
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.types.attestation import RootAttestation, VerdictAttestation
-from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Digest, Epoch, RollupId
 
 MAX_FILE_BYTES = 16 << 20
@@ -55,14 +55,6 @@ _REMEDIES = {
     "certificate.unbonded": _OLD_FILE_REMEDY,
     "trust.expired": _OLD_FILE_REMEDY,
 }
-
-
-def read_genesis(path: Path) -> Genesis:
-    """Read a genesis file, or raise `CommandError`."""
-    try:
-        return Genesis.from_bytes(read_file(path, MAX_GENESIS_BYTES))
-    except DecodeError as error:
-        raise CommandError(f"{path}: invalid genesis: {error}", "invalid_genesis") from None
 
 
 def verify_response(data: bytes, request: Mapping[str, object], light: LightClient) -> dict[str, object]:

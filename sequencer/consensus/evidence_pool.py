@@ -133,7 +133,7 @@ class EvidencePool:
         return effects
 
     def on_evidence(self, peer: ValidatorId, message: EvidenceMessage) -> list[Effect]:
-        """Store and relay new evidence from a peer (B20).
+        """Store and relay new evidence from a peer.
 
         Raises:
             PeerError: The evidence is invalid.

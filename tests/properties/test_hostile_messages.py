@@ -118,7 +118,7 @@ def test_every_message_type_has_a_sample() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(SAMPLES))
-def test_B21_message_with_any_field_replaced_is_rejected_or_harmless(name: str) -> None:
+def test_G4_message_with_any_field_replaced_is_rejected_or_harmless(name: str) -> None:
     message = SAMPLES[name]
     value = decode_untyped(encode_message(message), "sample")
     for path in iterate_paths(value):
@@ -128,7 +128,7 @@ def test_B21_message_with_any_field_replaced_is_rejected_or_harmless(name: str) 
 
 
 @pytest.mark.parametrize("name", sorted(SAMPLES))
-def test_B21_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(name: str) -> None:
+def test_G4_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(name: str) -> None:
     message = SAMPLES[name]
     value = decode_untyped(encode_message(message), "sample")
     for path in iterate_paths(value):
@@ -144,13 +144,13 @@ def test_B21_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(na
 
 @settings(max_examples=300, derandomize=True, deadline=None)
 @given(st.binary(max_size=400), st.sampled_from(Channel))
-def test_B21_arbitrary_bytes_are_rejected_or_harmless(data: bytes, channel: Channel) -> None:
+def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, channel: Channel) -> None:
     receive(data, channel)
 
 
 @settings(max_examples=300, derandomize=True, deadline=None)
 @given(st.sampled_from(sorted(SAMPLES)), st.data())
-def test_B21_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataObject) -> None:
+def test_G4_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataObject) -> None:
     whole = encode_message(SAMPLES[name])
     other = encode_message(SAMPLES[data.draw(st.sampled_from(sorted(SAMPLES)))])
     first, last = sorted((data.draw(st.integers(0, len(whole))), data.draw(st.integers(0, len(whole)))))
@@ -161,4 +161,4 @@ def test_B21_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataO
 def test_fuzzing_detects_a_decoder_that_leaks_another_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.codec.translate_error", lambda error, *_: RuntimeError(error))
     with pytest.raises(RuntimeError):
-        test_B21_message_with_any_field_replaced_is_rejected_or_harmless("SyncRequest")
+        test_G4_message_with_any_field_replaced_is_rejected_or_harmless("SyncRequest")

@@ -1,7 +1,7 @@
 """Assigns the supply of every asset to claims at the end of an epoch (S1-S6).
 
 Only data that every node has is read: the system state, the pending deliveries, and the embedded rollups whose VM is
-built in. Whatever else a rollup holds is known from its reserve (A24) and becomes its remainder.
+built in. Whatever else a rollup holds is known from its reserve (A24) and becomes its remainder (S3).
 
 The work is proportional to the size of the state, so it is done in slices between which the node handles messages.
 """

@@ -9,7 +9,7 @@ from msgspec import structs
 
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.cli.bundle_trace import format_steps
-from sequencer.cli.verification import verify_path, verify_response
+from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
 from sequencer.ethereum.hashing import keccak
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode
 from tests.support.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER
@@ -60,11 +60,10 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     steps = "\n".join(format_steps(trace))
     assert trace["id"] == report["bundleHash"]
     assert all(text in steps for text in ("no way", *hashes))
-    verify_response(
-        proof := bytes.fromhex(trace["proof"][2:]), {"kind": "outcome", "id": hashes[1]}, node.cluster.genesis
-    )
+    verifier = OfflineVerifier(node.cluster.genesis, None, None, None, allow_unbonded=False)
+    verify_response(proof := bytes.fromhex(trace["proof"][2:]), {"kind": "outcome", "id": hashes[1]}, verifier.light)
     (path := tmp_path / "receipt").write_bytes(proof)
-    (verified,) = verify_path(path, node.cluster.genesis, None)
+    (verified,) = verify_path(path, verifier, None)
     assert (verified["outcome"], verified["transactions"]) == ("ABORT", hashes)
 
 
