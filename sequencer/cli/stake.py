@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -15,6 +16,7 @@ from sequencer.keys import read_passphrase
 if TYPE_CHECKING:
     from sequencer.cli.wallet import Wallet
     from sequencer.sdk.builder import Account, BundleBuilder
+    from sequencer.types.accusation import Offence
 
 app = Typer(help="Bond stake and register validators.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -57,16 +59,26 @@ def accuse(
 ) -> None:
     """Slash a validator that has signed twice, and earn 5% of its stake.
 
-    Validators do this automatically with the evidence that they hold.
+    Validators do this automatically with the evidence that they hold. The command sends one transaction per offender.
     """
     from sequencer.cli.verification import MAX_FILE_BYTES, split_entries
     from sequencer.cli.wallet import run_with_wallet
+    from sequencer.sdk.builder import BundleBuilder
 
-    evidence, *others = split_entries(read_file(file, MAX_FILE_BYTES)).values()
-    if others:
-        raise CommandError(f"{file}: has {1 + len(others)} pieces of evidence; submit one at a time")
-    offence = run_with_wallet(url, None, None, lambda wallet: wallet.client.read_offence(evidence))
-    _transact(lambda builder, account: builder.add_accusation(account, offence), key, passphrase_file, url, as_json)
+    entries = split_entries(read_file(file, MAX_FILE_BYTES)).values()
+
+    async def read_offences(wallet: Wallet) -> dict[bytes, Offence]:
+        offences = [await wallet.client.read_offence(entry) for entry in entries]
+        return {offence.key: offence for offence in offences}
+
+    exit_code = 0
+    for offence in run_with_wallet(url, None, None, read_offences).values():
+        try:
+            _transact(partial(BundleBuilder.add_accusation, offence=offence), key, passphrase_file, url, as_json)
+        except Exit as error:  # One offender may already be slashed, which must not spare the others.
+            exit_code = error.exit_code
+    if exit_code:
+        raise Exit(exit_code)
 
 
 @app.command("set-keys")

@@ -9,12 +9,14 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.devnet.api import wait_until
-from sequencer.node.home import read_home
+from sequencer.node.home import Home, read_home
+from sequencer.types.evidence import SignedDigest, encode_evidence, find_equivocation
+from sequencer.types.signing import SignatureKind, compute_signing_bytes
 from tests.support.devnet import start_devnet
 
 
 @pytest.mark.slow
-def test_stake_commands_bond_unbond_and_rotate_the_keys_of_a_running_validator(
+def test_stake_commands_bond_unbond_rotate_and_slash_a_running_validator(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha", "--epoch-seconds", "0.5") as devnet:
@@ -37,6 +39,23 @@ def test_stake_commands_bond_unbond_and_rotate_the_keys_of_a_running_validator(
         key = f"0x{read_home(home).keys.key_sets[1].public_key.hex()}"
         wait_until(lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the new key")
         assert stake("bond", "1", "--key", owner) == 0
+
+        node, file = read_home(home), tmp_path / "evidence.json"
+        file.write_text(json.dumps([{"bytes": f"0x{make_evidence(node, view).hex()}"} for view in (1, 2)]))
+        assert stake("accuse", str(file), "--key", "alice") == 0
+        assert stake("accuse", str(file), "--key", "alice") == 1
+        assert "SLASHED" in json.loads(capsys.readouterr().out)["reason"]
+
+
+def make_evidence(home: Home, view: int) -> bytes:
+    """Return two conflicting votes of the first validator's genesis key."""
+    signer, kind, votes = home.keys.key_sets[0].to_private_keys().signer, SignatureKind.NOTARIZE, []
+    for digest in (b"a" * 32, b"b" * 32):
+        signature = signer.sign(compute_signing_bytes(home.genesis.chain_id, 0, kind, view, digest))
+        votes.append(SignedDigest(kind, 0, 0, view, digest, signature))
+    evidence = find_equivocation(*votes)
+    assert evidence is not None
+    return encode_evidence(evidence)
 
 
 @pytest.mark.slow
