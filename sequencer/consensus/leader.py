@@ -136,7 +136,7 @@ class Leader:
         state.clock.propose_ms = None
         is_leader = state.leader == state.own_index and state.signer.can_sign
         # mutant: leaders_stop_proposing
-        if not is_leader or not rules.may_propose(record, state.signer.highest_view):
+        if not is_leader or not rules.may_propose(record, state.signer.min_view):
             return
         parent = self._choose_parent()
         header = None if parent is None else state.tree.get(parent.digest)

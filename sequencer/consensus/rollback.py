@@ -17,6 +17,8 @@ from sequencer.types.primitives import Position, ValidatorIndex, View
 from sequencer.types.recovery import RecordKind
 from sequencer.types.vote import Certificate
 
+MAX_RESUME_AGE_MS = 10_000
+"""A validator whose newest block is older than this at startup hears from a quorum before it votes."""
 ROLLBACK_REASON = (
     "this validator's key has signed messages that are missing from its vote log; the home was restored from a backup "
     'or another node uses the same key (D3); see "Backups" in docs/operations.md'

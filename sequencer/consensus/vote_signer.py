@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from sequencer.codec import U64_MAX
 from sequencer.consensus.rollback import RollbackDetector
 from sequencer.consensus.view_record import ViewRecord
 from sequencer.crypto.signatures import Signer
@@ -57,6 +58,13 @@ class VoteSigner:
         """Notarizations and nullifications of unfinalized views that are not in the log yet."""
         self.rollback: RollbackDetector | None = None
         """Set by the replica if the validator checks that its vote log is complete (D3)."""
+        self.is_paused = False
+        """Whether the process has yet to hear from a quorum, so that its view may be that of an old backup (D3)."""
+
+    @property
+    def min_view(self) -> View:
+        """The lowest view in which something new may be signed. No view qualifies while paused (R1, D3)."""
+        return U64_MAX if self.is_paused else self.highest_view
 
     def check_logged(self, certificate: Certificate, record: ViewRecord) -> None:
         """Stop signing if a certificate of an unfinalized view has a vote that this validator has forgotten (D3)."""

@@ -38,7 +38,7 @@ class Voter:
         state.clock.recheck_ms = None
         if record.proposal is None or not state.signer.can_sign:
             return
-        if not rules.may_notarize(record, state.view, state.finality.view, state.signer.highest_view):
+        if not rules.may_notarize(record, state.view, state.finality.view, state.signer.min_view):
             return
         header = record.proposal.header
         result = self._check_proposal(header, now)
@@ -119,7 +119,7 @@ class Voter:
         """Vote to nullify the view, or resend the nullify or finalize vote that was already cast (V11)."""
         state = self._state
         state.clock.start_retry(now.mono_ms)
-        if rules.may_nullify(record, state.view, state.finality.view, state.signer.highest_view):
+        if rules.may_nullify(record, state.view, state.finality.view, state.signer.min_view):
             self._view_change.cast_vote(record, VoteKind.NULLIFY, ZERO_DIGEST, now)
         else:
             self._resend_vote(record)

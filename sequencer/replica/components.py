@@ -14,12 +14,13 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
+from sequencer.codec import U64_MAX
 from sequencer.consensus.certifier import CommitmentCertifier
 from sequencer.consensus.core import Consensus
 from sequencer.consensus.evidence_pool import EvidencePool
 from sequencer.consensus.finality import Anchor
 from sequencer.consensus.l1_certifier import L1Certifier
-from sequencer.consensus.rollback import ROLLBACK_REASON, RollbackDetector
+from sequencer.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
 from sequencer.consensus.vote_signer import VoteSigner
 from sequencer.errors import UnknownEpochError
 from sequencer.execution.atomicity.inbox import read_inbox_position
@@ -297,7 +298,15 @@ class Components:
         """The keys with which this node signs in this epoch, if it does."""
         return self._keys
 
+    def pause_if_stale(self, now: Instant) -> None:
+        """At startup, withhold votes and proposals until a quorum has been heard if the store may be a backup (D3)."""
+        is_stale = now.wall_ms - self.engine.header.time_ms > MAX_RESUME_AGE_MS
+        self.vote_signer.is_paused = is_stale and self.config.is_rollback_checked
+        if self.vote_signer.rollback is not None:
+            self._pause_until_confirmed(self.vote_signer.rollback)
+
     def _start_rollback_detection(self, previous: Components | None) -> None:
+        self.vote_signer.is_paused = previous is not None and previous.vote_signer.is_paused
         if self.index is None or not (self.vote_signer.can_sign and self.config.is_rollback_checked):
             return
         logged_view = max(self.vote_signer.highest_view, self.consensus.finalized_view)
@@ -310,15 +319,22 @@ class Components:
             rollback = RollbackDetector(self.committee, self.index, 0)
             rollback.check_finalized(self.consensus.head, None if self.lanes.own is None else 0)
         self.vote_signer.rollback = rollback
+        self._pause_until_confirmed(rollback)
+
+    def _pause_until_confirmed(self, rollback: RollbackDetector) -> None:
+        self.vote_signer.is_paused &= not rollback.is_lane_confirmed
         if self.lanes.own is not None:
             self.lanes.own.is_paused = not rollback.is_lane_confirmed
 
-    def confirm_lane(self, peer: ValidatorIndex, have: Have) -> None:
-        """Let this validator extend its lane once a quorum's HELLOs report no batch that it has forgotten (D3)."""
+    def confirm_lane(self, peer: ValidatorIndex, have: Have, now: Instant) -> None:
+        """Let this validator sign once a quorum's HELLOs report no batch that it has forgotten (D3)."""
         rollback, own = self.vote_signer.rollback, self.lanes.own
-        if rollback is not None and own is not None and own.is_paused:
-            rollback.on_have(peer, have, own.top.position)
-            own.is_paused = not rollback.is_lane_confirmed
+        if rollback is not None and not rollback.is_lane_confirmed:
+            was_paused = self.vote_signer.is_paused
+            rollback.on_have(peer, have, U64_MAX if own is None else own.top.position)
+            self._pause_until_confirmed(rollback)
+            if was_paused and not self.vote_signer.is_paused:
+                self.consensus.recheck(now)
 
     def check_finalized(self, header: BlockHeader) -> None:
         """Look for a proposal or batch that this validator has forgotten (D3)."""

@@ -109,6 +109,7 @@ class Replica:
             raise LocalError("the replica has already been started")
         self._is_started = True
         effects: list[out.Effect] = []
+        self._components.pause_if_stale(now)
         self._start_components(effects, now)
         self._step(effects, now)
         return tuple(effects)
@@ -495,7 +496,7 @@ class Replica:
             for vote in hello.votes:
                 self._consensus.on_vote(index, vote, now)
             self._lanes.on_hello(index, hello.have)
-            self._components.confirm_lane(index, hello.have)
+            self._components.confirm_lane(index, hello.have, now)
             # A peer that has just entered this epoch has dropped the epoch's messages so far.
             # mutant: late_peer_not_greeted
             if earlier is not None and earlier.epoch < hello.epoch:

@@ -7,10 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus.rollback import ROLLBACK_REASON
+from sequencer.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON
 from sequencer.types import effects as out
 from sequencer.types.events import MessageReceived
 from sequencer.types.peer_messages import Hello
+from sequencer.types.recovery import RecordKind, VoteRecord
+from tests.support.committee import PARAMETERS, make_genesis
 from tests.support.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
 
 RESTORED = 3
@@ -86,3 +88,45 @@ def test_D3_byzantine_peer_that_claims_newer_batches_stops_neither_votes_nor_the
     send(cluster, 0)
     assert replica.get_statistics().role == "validator"
     assert replica.engine.header.cut[RESTORED].position == 1
+
+
+def test_D3_restored_validator_signs_nothing_new_while_it_hears_no_quorum() -> None:
+    cluster = make_restored_cluster(0, 3_000, MAX_RESUME_AGE_MS)
+    cluster.stop(RESTORED)
+    logged = list(cluster.disks[RESTORED].votes)
+    cluster.is_dropped = lambda source, target, message: target == RESTORED
+    cluster.start(RESTORED, cluster.disks[RESTORED].recover())
+    cluster.run(cluster.now_ms + 10_000)  # Its old view times out, although the key has voted to finalize that view.
+    assert cluster.disks[RESTORED].votes == logged
+
+
+def test_D3_backup_of_an_earlier_epoch_signs_nothing_that_its_key_has_signed() -> None:
+    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
+    backup = FakeDisk()
+    cluster.run(MAX_RESUME_AGE_MS + 2_500)
+    signed = {(record.epoch, record.number) for record in list_view_records(cluster)}
+    cluster.stop(RESTORED)
+    cluster.run(cluster.now_ms + 1_500)
+    cluster.steps.clear()
+    cluster.disks[RESTORED] = backup
+    cluster.start(RESTORED, backup.recover())
+    cluster.run(cluster.now_ms + 5_000)
+    assert cluster.replicas[RESTORED].committee.epoch >= 3
+    assert signed.isdisjoint((record.epoch, record.number) for record in list_view_records(cluster))
+
+
+def list_view_records(cluster: ReplicaCluster) -> list[VoteRecord]:
+    kinds = (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE)
+    return [effect.record for effect in cluster.find(RESTORED, out.PersistVote) if effect.record.kind in kinds]
+
+
+@pytest.mark.parametrize("returning", [(0, 1, 2), (0, 1, 2, 3)])
+def test_D3_quorum_resumes_after_a_long_outage_of_all_validators(returning: tuple[int, ...]) -> None:
+    cluster = CheckedCluster(make_genesis(parameters=replace(PARAMETERS, epoch_ms=5_000)))
+    cluster.run(1_200)
+    disks = [cluster.stop(index) for index in range(4)]
+    for index in returning:
+        cluster.run(cluster.now_ms + MAX_RESUME_AGE_MS + 1)
+        cluster.start(index, disks[index].recover())
+    cluster.run(cluster.now_ms + 60_000, lambda: all(each.committee.epoch >= 2 for each in cluster.replicas.values()))
+    assert {(each.committee.epoch >= 2, each.observer_reason) for each in cluster.replicas.values()} == {(True, None)}
