@@ -109,8 +109,12 @@ def test_D3_backup_of_an_earlier_epoch_signs_nothing_that_its_key_has_signed() -
     cluster.run(cluster.now_ms + 1_500)
     cluster.steps.clear()
     cluster.disks[RESTORED] = backup
+    cluster.is_dropped = lambda source, target, message: target == RESTORED
     cluster.start(RESTORED, backup.recover())
-    cluster.run(cluster.now_ms + 5_000)
+    cluster.run(cluster.now_ms + 3_000)
+    cluster.is_dropped = lambda source, target, message: False
+    cluster.restart(RESTORED)
+    cluster.run(cluster.now_ms + 3_000)
     assert cluster.replicas[RESTORED].committee.epoch >= 3
     assert signed.isdisjoint((record.epoch, record.number) for record in list_view_records(cluster))
 
