@@ -78,7 +78,7 @@ _AGREEMENT = (
         seed=15,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
-    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8")),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
     Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("timestamp_manipulator")),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
@@ -179,7 +179,13 @@ _DATA = (
         scenario=scenarios.restart_below_the_window,
         scenario_only=True,
     ),
-    Mutant("header_fetch_without_backoff", "I14", Edit("$NOW + $_", "$NOW + 1"), options=_byzantine("flooding_peer")),
+    Mutant(
+        "header_fetch_without_backoff",
+        "I14",
+        Edit("$NOW + $_", "$NOW + 1"),
+        options=_byzantine("flooding_peer"),
+        seed=1,
+    ),
     Mutant("faulty_sync_peer_retried", "I14", DROP, seed=4, options=_byzantine("forging_server")),
     Mutant(
         "delivered_with_gaps",
@@ -317,10 +323,12 @@ _ATOMICITY = (
         Edit("$VERDICTS.get($_)", "next(iter($VERDICTS.values()), None)"),
         killed_by=("A8", "A9"),
     ),
-    Mutant("ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11")),
+    Mutant(
+        "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
+    ),
     Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
-    Mutant("sequence_reused", "A6", NEVER),
+    Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
     Mutant(
         "timeout_depends_on_node",
@@ -329,13 +337,13 @@ _ATOMICITY = (
         killed_by=("A8", "E2"),
     ),
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
-    Mutant("suspension_not_lifted", "A13", DROP, seed=16),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=4),
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
     Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
-    Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13")),
+    Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13"), seed=6),
     Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
     Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
     Mutant("embedded_bundle_times_out", "A8", NEVER, seed=5),
@@ -347,9 +355,9 @@ _ATOMICITY = (
     Mutant("no_wait_ignored", "A26", NEVER),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
-    Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0")),
+    Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0"), seed=1),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
-    Mutant("diverged_rollup_not_frozen", "A12", DROP, seed=22, killed_by=("A11", "A12")),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=6),
 )
 
 _WITH_EXECUTORS = SimulationOptions(external="always")
@@ -368,8 +376,8 @@ _RESERVES = (
         "A24",
         (NEVER, Edit("$_ > $_", "False")),
         killed_by=("I17",),
-        seed=3,
         options=_WITH_EXECUTORS,
+        seed=11,
     ),
 )
 
@@ -398,7 +406,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger")),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {
