@@ -75,7 +75,7 @@ _AGREEMENT = (
         "lane_advance_unbounded",
         "V5",
         (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=15,
+        seed=35,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
@@ -311,8 +311,8 @@ _EVIDENCE = (
         "lane_fork_missed",
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
-        seed=34,
         options=_byzantine("forking_lane"),
+        seed=25,
     ),
 )
 
