@@ -38,6 +38,8 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getState": ["alpha", "kv/a"],
         "seq_getAccount": [bytes(32)],
         "seq_getProof": ["outcome", digest],
+        "seq_getClaims": [bytes(20)],
+        "seq_getEpochChanges": [0],
         "dev_getEntries": ["system"],
     }
     responses = {name: await node.ask(name, *params.get(name, ()), path="/") for name in METHODS}
@@ -45,6 +47,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_sendTransaction": -32003,
         "seq_sendBundle": -32003,
         "seq_subscribe": -32004,
+        "seq_bridgeStatus": -32004,
         "seq_sendRawBundle": -32000,
         "seq_simulateRawBundle": -32000,
     }

@@ -197,7 +197,7 @@ REJECTED: dict[str, tuple[bytes, str, str]] = {
         "$.signatures",
     ),
     "another network": (_resign(GOOD, chain_id=bytes(32)).item_bytes, "WRONG_CHAIN", "$.chain_id"),
-    "unknown kind": (b"\x93\x09\x90\x90", "UNKNOWN_KIND", "$.kind"),
+    "unknown kind": (b"\x93\x7f\x90\x90", "UNKNOWN_KIND", "$.kind"),
     "sequence used": (make_transfer(GENESIS, 0, 2, channel=1).item_bytes, "SEQUENCE_USED", "$.sequence"),
     "sequence gap": (make_transfer(GENESIS, 9).item_bytes, "SEQUENCE_GAP", "$.sequence"),
     "expired": (_resign(GOOD, valid_until=0).item_bytes, "EXPIRED", "$.valid_until"),

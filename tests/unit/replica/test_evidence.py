@@ -233,14 +233,14 @@ def test_X7_batch_with_a_mismatched_payload_or_signature_is_not_evidence() -> No
     ],
     ids=["forged", "against an honest one", "of an honest batch"],
 )
-def test_B20_invalid_evidence_is_dropped_and_bans_its_sender(evidence: Evidence) -> None:
+def test_X1_invalid_evidence_is_dropped_and_bans_its_sender(evidence: Evidence) -> None:
     cluster = ByzantineCluster()
     cluster.inject(EvidenceMessage(evidence), 0)
     assert [ban.peer for ban in cluster.find(0, out.BanPeer)] == [BYZANTINE]
     assert cluster.replicas[0].get_evidence() == ()
 
 
-def test_B20_forged_signed_digest_bans_its_sender_only_if_it_conflicts() -> None:
+def test_X1_forged_signed_digest_bans_its_sender_only_if_it_conflicts() -> None:
     cluster = ByzantineCluster()
     batch = GROUP.batch(1, 1)
     cluster.handle(0, events.MessageReceived(1, batch))

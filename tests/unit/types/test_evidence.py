@@ -170,7 +170,7 @@ FORGERIES: list[tuple[Callable[[], Evidence], str]] = [
 
 
 @pytest.mark.parametrize(("accuse", "check"), FORGERIES, ids=[check for _, check in FORGERIES])
-def test_B20_forged_evidence_is_rejected(accuse: Callable[[], Evidence], check: str) -> None:
+def test_X1_forged_evidence_is_rejected(accuse: Callable[[], Evidence], check: str) -> None:
     with raises(VerificationError, f"evidence.{check}"):
         accuse().verify(VALIDATORS.genesis, VERIFY)
 
