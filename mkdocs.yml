@@ -64,6 +64,7 @@ nav:
       - Applications:
           - guides/bundles.md
           - guides/evm.md
+          - guides/margin.md
           - guides/accounts.md
           - guides/bridge.md
           - guides/solvency.md

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def example(
     name: Annotated[
-        Literal["arbitrage", "swap", "guard", "message", "external_swap", "staking", "bridge"],
+        Literal["arbitrage", "margin", "swap", "guard", "message", "external_swap", "staking", "bridge"],
         Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
@@ -29,6 +29,7 @@ def example(
 
     \b
     arbitrage      Swaps on two EVM chains, sent separately and as a bundle
+    margin         A loan against collateral on two EVM chains, liquidated on both at once
     swap           An atomic swap across two rollups, then one that aborts
     guard          A payment with a condition that spans two rollups
     message        An asynchronous transfer to another rollup

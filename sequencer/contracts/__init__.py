@@ -29,7 +29,7 @@ class Contract(NamedTuple):
 
 @cache
 def load_contract(name: str) -> Contract:
-    """Return `Mailbox`, `Token`, `BridgedToken`, `Pool`, `Settlement` or `Withdrawals`."""
+    """Return `Mailbox`, `Token`, `BridgedToken`, `Pool`, `Margin`, `Settlement` or `Withdrawals`."""
     artifact = json.loads((files(__name__) / "artifacts" / f"{name}.json").read_text())
     return Contract(artifact["abi"], *(bytes.fromhex(artifact[key][2:]) for key in ("bytecode", "deployedBytecode")))
 
