@@ -38,6 +38,7 @@ from sequencer.types.bundle import (
     HeightWindow,
     Leg,
     Operation,
+    OutputReference,
 )
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
@@ -126,6 +127,12 @@ class BundleBuilder:
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
         self._legs.append(Leg(rollup_id, address, tuple(conditions), tuple(operations), access))
         return self
+
+    def get_output(self, name: str) -> OutputReference:
+        """Return a reference to an output of the leg that was added last, for use in a later leg (A15)."""
+        if not self._legs:
+            raise LocalError(f"legs: add the leg that exports {name!r} first")
+        return OutputReference(len(self._legs) - 1, name)
 
     def add_data(
         self, rollup: str, signer: Account | Address, entries: Iterable[bytes], conditions: Iterable[Condition] = ()

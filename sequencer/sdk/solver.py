@@ -1,0 +1,111 @@
+"""A solver, which fills orders from its own funds at fixed rates and signs each bundle after the trader."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+
+from sequencer.codec import U64_MAX
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import LocalError
+from sequencer.sdk.builder import Account
+from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Order, Quote
+from sequencer.types.bundle import Bundle, Leg, Operation
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import SignedBundle
+from sequencer.types.primitives import Address, Digest, Height
+
+MAX_TRACKED_FILLS = 4_096
+
+
+class DeclinedError(LocalError):
+    """The solver refuses to sign a bundle."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Payout:
+    holding: Holding
+    amount: int
+    last_height: Height
+    """The last height at which the payout counts towards the limit."""
+
+
+class Solver:
+    """Quotes and signs fills. It does no I/O, so the application chooses how traders reach it."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        account: Account,
+        rates: Mapping[tuple[Holding, Holding], Fraction],
+        limits: Mapping[Holding, int],
+        window: int = 1_000,
+    ) -> None:
+        """Create a solver.
+
+        Args:
+            genesis: The network on which it trades.
+            account: The owner of its funds.
+            rates: For each (source, target), the units of the target that it pays for one unit of the source.
+            limits: The most that it pays out of each holding in any `window` blocks. Every bundle that it signs
+                counts, whatever the outcome. The count is kept in memory.
+            window: A number of blocks.
+        """
+        self.rates = rates
+        self._genesis = genesis
+        self._account = account
+        self._limits = limits
+        self._window = window
+        self._payouts: dict[Digest, _Payout] = {}
+
+    def quote(self, order: Order, height: Height) -> Quote | None:
+        """Return an offer at the current `height`, or None if the pair has no rate or the limit is reached."""
+        self._payouts = {key: each for key, each in self._payouts.items() if each.last_height >= height}
+        amount = int(order.amount * self.rates.get((order.source, order.target), Fraction(0)))
+        used = sum(each.amount for each in self._payouts.values() if each.holding == order.target)
+        if 0 < amount <= self._limits.get(order.target, 0) - used and len(self._payouts) < MAX_TRACKED_FILLS:
+            return Quote(order, self._account.address, amount)
+        return None
+
+    def sign(self, bundle: Bundle, signature: bytes, height: Height) -> SignedBundle:
+        """Check a bundle that ends with the legs of `add_fill`, and add the last signature to the trader's.
+
+        The solver should send the result itself, because whoever holds it can wait for the price to move.
+
+        Raises:
+            DeclinedError: The bundle is not a timely fill at the current rate and within the limit.
+        """
+        solver, trader = self._account.address, bundle.payer
+        if bundle.chain_id != self._genesis.chain_id:
+            raise DeclinedError("chain_id: is that of another network")
+        if bundle.signers != (trader, solver) or any(leg.signer != trader for leg in bundle.legs[:-1]):
+            raise DeclinedError(
+                "legs: the trader must pay the fee and sign every leg but the last, which is the solver's"
+            )
+        if len(bundle.legs) < 2 or bundle.deps:
+            raise DeclinedError("legs: must end with a payment and a payout, and the bundle must have no dependencies")
+        if not height < bundle.valid_until <= height + VALID_HEIGHTS:
+            raise DeclinedError(f"valid_until: must be in {height + 1}..{height + VALID_HEIGHTS}; build a new bundle")
+        if not verify_ed25519(trader, bundle.signing_bytes, signature):
+            raise DeclinedError("signature: is not the trader's signature of this bundle")
+        if bundle.id not in self._payouts:
+            source, paid = self._read_transfer(bundle.legs[-2], solver)
+            target, payout = self._read_transfer(bundle.legs[-1], trader)
+            quote = None if source == target else self.quote(Order(source, target, paid), height)
+            if quote is None or payout > quote.amount_out:
+                raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
+            self._payouts[bundle.id] = _Payout(target, payout, bundle.valid_until + self._window)
+        return SignedBundle(bundle, (signature, self._account.sign(bundle)))
+
+    def _read_transfer(self, leg: Leg, recipient: Address) -> tuple[Holding, int]:
+        names = {rollup.id: rollup.name for rollup in self._genesis.rollups}
+        match leg.operations:
+            case (Operation("transfer", (str(asset), bytes(to), int(amount))),) if (
+                to == recipient
+                and 1 <= amount <= U64_MAX
+                and leg.rollup in names
+                and not (leg.conditions or leg.entries)
+            ):
+                return Holding(names[leg.rollup], asset), amount
+        raise DeclinedError(f"legs: expected a leg that only transfers a constant amount to {recipient.hex()}")

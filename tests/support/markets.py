@@ -1,0 +1,67 @@
+"""An execution engine with three `amm` rollups, for the tests of the router and the rebalancing agent."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.execution.vm.builtin.amm import make_reserve_key
+from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
+from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Pool, Quote, Route, add_fill
+from sequencer.types.bundle import Bundle, Operation
+from sequencer.types.genesis import Rollup, RollupKind
+from sequencer.types.item import SignedBundle, check_item
+from sequencer.types.outcome import ItemResult, Status
+from sequencer.types.parameters import Parameters
+from sequencer.types.primitives import Address
+from tests.support.execution import ACCOUNTS, BALANCE, GENESIS, EngineHarness, make_leg
+
+ROLLUPS = {"alpha": 1, "beta": 2, "gamma": 3}
+ASSETS = ("A", "B", "C", "D")
+TRADER, SOLVER, RIVAL = (Account(bytes([number]) * 32) for number in (1, 2, 3))
+"""The keys of Alice, Bob and Carol, who start with `BALANCE` of every asset on every rollup."""
+
+
+class Market:
+    """Executes each bundle in its own block, with real signature checks and the default fees."""
+
+    def __init__(self, pools: Sequence[Pool]) -> None:
+        rollups = []
+        for name, number in ROLLUPS.items():
+            state = {make_balance_key(asset, account): BALANCE for asset in ASSETS for account in ACCOUNTS[:3]}
+            for pool in pools:
+                if pool.rollup == name:
+                    first, second = pool.assets
+                    state[make_reserve_key(first, second)], state[make_reserve_key(second, first)] = pool.reserves
+            rollups.append(Rollup(number, name, "amm", RollupKind.EMBEDDED, tuple(sorted(state.items()))))
+        self.genesis = replace(GENESIS, rollups=tuple(rollups), parameters=Parameters())
+        self.harness = EngineHarness(self.genesis)
+
+    def build_fill(self, fill: Route | Quote) -> Bundle:
+        builder = add_fill(BundleBuilder(self.genesis), TRADER.address, fill, fill.amount_out)
+        return builder.build(TRADER, 0, 0, valid_until=VALID_HEIGHTS)
+
+    def sign_fill(self, fill: Route | Quote) -> SignedBundle:
+        return sign_bundle(self.build_fill(fill), [TRADER])
+
+    def submit(self, signed: SignedBundle) -> ItemResult:
+        checked = check_item(signed.item_bytes, self.genesis.item_rules, verify_ed25519)
+        return self.harness.execute_items([(signed.item_bytes, checked)]).results[0]
+
+    def act(self, account: Account, rollup: str, operation: Operation) -> None:
+        """Commit one operation."""
+        leg = make_leg(ROLLUPS[rollup], operation, signer=account.address)
+        (result,) = self.harness.execute(self.harness.make_bundle(leg, payer=account.address)).results
+        assert result.status is Status.COMMIT, result
+
+    def get_changes(self, account: Address) -> dict[Holding, int]:
+        """Return the account's balances that have changed since the genesis, as differences."""
+        return {
+            Holding(name, asset): change
+            for name, number in ROLLUPS.items()
+            for asset in ASSETS
+            if (change := int(self.harness.get_balance(number, account, asset) or 0) - BALANCE)
+        }
