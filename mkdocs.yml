@@ -65,6 +65,7 @@ nav:
           - guides/bundles.md
           - guides/evm.md
           - guides/margin.md
+          - guides/markets.md
           - guides/accounts.md
           - guides/bridge.md
           - guides/solvency.md

@@ -19,7 +19,18 @@ if TYPE_CHECKING:
 
 def example(
     name: Annotated[
-        Literal["arbitrage", "margin", "swap", "guard", "message", "external_swap", "route", "staking", "bridge"],
+        Literal[
+            "arbitrage",
+            "margin",
+            "swap",
+            "guard",
+            "message",
+            "external_swap",
+            "route",
+            "rebalance",
+            "staking",
+            "bridge",
+        ],
         Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
@@ -35,6 +46,7 @@ def example(
     message        An asynchronous transfer to another rollup
     external_swap  A swap with a payout on an external rollup
     route          A trade through the best pools, then one with a solver
+    rebalance      An agent restores a portfolio's target shares across a restart
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     """

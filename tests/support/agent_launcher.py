@@ -1,0 +1,69 @@
+"""Runs the rebalancing agent in processes that kill themselves at a given point. Forking saves the import time.
+
+Usage: `python -m tests.support.agent_launcher URL JOURNAL`. Each input line is a point and the occurrence at which the
+process dies. The output is a line for each bundle that it sends, followed by its exit status.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from fractions import Fraction
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import trio
+
+from sequencer.api import methods
+from sequencer.examples.rebalancer import Policy, Progress, open_agent
+from sequencer.sdk import Account, Client
+from sequencer.sdk.routing import Holding
+from sequencer.sdk.transport import Params
+
+OWNER = Account(bytes([77]) * 32)
+POLICY = Policy(
+    targets={Holding("alpha", "gold"): Fraction(1, 2), Holding("beta", "silver"): Fraction(1, 2)},
+    prices={"gold": 1, "silver": 1},
+    tolerance=Fraction(15, 1000),
+    max_slippage=Fraction(1, 100),
+    loss_budget=10**6,
+    fee_budget=10**8,
+)
+
+
+async def run_agent(url: str, path: Path, fatal_point: str, remaining: int) -> None:
+    def reach(point: str) -> None:
+        nonlocal remaining
+        if point == fatal_point and (remaining := remaining - 1) == 0:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    def replace(source: Path, target: Path) -> None:
+        reach("written")
+        os.rename(source, target)
+        reach("stored")
+
+    class ObservedClient(Client):
+        async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+            is_send = method == methods.SEND_TRANSACTION.name
+            if is_send:
+                print(f"sending {parameters}", flush=True)
+            result = await super().call(method, parameters, path)
+            reach("sent" if is_send else "response")
+            return result
+
+    with trio.fail_after(60), patch("os.replace", replace):
+        async with ObservedClient(url) as client:
+            await client.fetch_genesis()
+            with open_agent(client, OWNER, POLICY, path) as agent:
+                assert await agent.run() is Progress.BALANCED
+
+
+if __name__ == "__main__":
+    for line in sys.stdin:
+        if (child := os.fork()) == 0:
+            name, occurrence = line.split()
+            trio.run(run_agent, sys.argv[1], Path(sys.argv[2]), name, int(occurrence))
+            os._exit(0)
+        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)
