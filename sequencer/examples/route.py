@@ -67,13 +67,14 @@ async def run(session: ExampleSession) -> dict[str, object]:
     routed = await trade(session, route, solver)
     session.log("\nShe demands the same output again, but her trade has moved the price.")
     stale = await trade(session, route, solver)
-    solver.rates = {pair: Fraction(route.amount_out, AMOUNT)}
-    session.log(f"\nBob now offers {route.amount_out:,}, which is more than the pools pay. He signs last.")
+    offer = (await choose()).amount_out + 1
+    solver.rates = {pair: Fraction(offer, AMOUNT)}
+    session.log(f"\nBob now offers {offer:,}, which is more than the pools pay. He signs last.")
     quote = await choose()
     solved = await trade(session, quote, solver)
 
     passed = bool(hops) and isinstance(quote, Quote) and stale == (0, 0)
-    passed &= routed == solved == (AMOUNT, route.amount_out)
+    passed &= routed == (AMOUNT, route.amount_out) and solved == (AMOUNT, offer)
     session.log(f"\nRouting check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "hops": len(hops), "routed": routed, "stale": stale, "solved": solved}
 
