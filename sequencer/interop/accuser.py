@@ -19,7 +19,8 @@ from sequencer.types.committee import Committee
 from sequencer.types.outcome import Rejection
 from sequencer.types.primitives import Address, Height, Instant, ValidatorIndex
 
-ACCUSATION_HEIGHTS_PER_RANK = 4
+ACCUSATION_HEIGHTS_PER_RANK = 1
+"""Turns restart in each epoch, so a long delay could skip most validators. Duplicates are rare and small."""
 
 
 class Accuser:
