@@ -81,6 +81,8 @@ class Replica:
         self._is_started = False
         self._timer_ms: int | None = None
         self._counters: Counter[str] = Counter()
+        self._ungreeted: dict[ValidatorId, None] = {}
+        """The peers that are due another HELLO. It repeats new votes, so it must follow their log records (D1)."""
         self._bind(Components(config, recovery))
 
     @property
@@ -152,6 +154,7 @@ class Replica:
             if not isinstance(event, events.MessageReceived):
                 raise
             self._counters["messages_rejected"] += 1
+            self._block_sync.on_faulty(event.peer)
             # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
         if needs_step or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
@@ -197,8 +200,7 @@ class Replica:
         if self._committee.epoch != previous.committee.epoch:
             effects.append(out.UpdateMembership(self.membership))
             if not self._components.is_catching_up:
-                for peer in self._components.peers:
-                    self._greet(peer, effects)
+                self._ungreeted.update(dict.fromkeys(self._components.peers))
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which `TimerFired` is next due, if any."""
@@ -207,8 +209,13 @@ class Replica:
     def _step(self, effects: list[out.Effect], now: Instant) -> None:
         """Run the step loop and recompute the timer."""
         self._step_loop.run(effects, now)
-        while self._components.may_enter_next_epoch:
-            self._enter_next_epoch(effects, now)
+        while self._ungreeted or self._components.may_enter_next_epoch:
+            if self._ungreeted:
+                peers, self._ungreeted = self._ungreeted, {}
+                for peer in peers:
+                    self._greet(peer, effects)
+            else:
+                self._enter_next_epoch(effects, now)
             self._step_loop.run(effects, now)
         if self._components.installer.is_running:
             self._timer_ms = None
@@ -500,7 +507,7 @@ class Replica:
             # A peer that has just entered this epoch has dropped the epoch's messages so far.
             # mutant: late_peer_not_greeted
             if earlier is not None and earlier.epoch < hello.epoch:
-                self._greet(peer, effects)
+                self._ungreeted[peer] = None
         self._components.peers[peer] = hello
 
     def _on_sync_response(self, peer: ValidatorId, response: SyncResponse, now: Instant) -> None:

@@ -112,6 +112,11 @@ class BlockSync:
         if self.rotation is not None:
             self.rotation.on_connected(peer)
 
+    def on_faulty(self, peer: ValidatorId) -> None:
+        """Stop following a peer that sent an invalid message, without waiting for the ban to disconnect it (I14)."""
+        if self.rotation is not None:
+            self.rotation.on_failure(peer)
+
     def on_disconnected(self, peer: ValidatorId) -> None:
         """Discard a peer's state and cancel any request to it."""
         if self.rotation is not None:

@@ -14,10 +14,10 @@ from sequencer.light.follower import CommitteeFollower
 from sequencer.state.journal import Journal
 from sequencer.types import effects as out
 from sequencer.types import events
-from sequencer.types.block import BlockHeader
+from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.committee import Validator
 from sequencer.types.l1 import L1Config, L1Vote
-from sequencer.types.peer_messages import PeerMessage
+from sequencer.types.peer_messages import Hello, PeerMessage
 from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.vote import Vote, VoteKind
 from tests.support.committee import PARAMETERS, VERIFY, SigningCommittee, make_genesis, make_signer
@@ -156,3 +156,20 @@ def test_B1_epoch_ends_only_with_a_quorum_of_l1_signatures(signing: int) -> None
         cluster.start(index, keys=(PrivateKeys(make_signer(index), keys[index] if index < signing else None),))
     cluster.run(3 * EPOCH_MS)
     assert [bool(disk.epoch_changes) for disk in cluster.disks.values()] == [signing == 3] * 4
+
+
+def test_D1_proposal_that_a_late_peers_hello_enables_is_logged_before_it_is_repeated_to_that_peer() -> None:
+    cluster = ReplicaCluster(GENESIS)
+    cluster.run(5_000, lambda: any(replica.committee.epoch == 1 for replica in cluster.replicas.values()))
+    committee = next(replica.committee for replica in cluster.replicas.values() if replica.committee.epoch == 1)
+    leader = committee.get_leader(1)
+    late = (leader + 1) % 4
+    cluster.is_dropped = lambda source, _, message: source == late and isinstance(message, Hello)
+    run_to_epoch(cluster, 1)
+    cluster.run(cluster.now_ms + 20)
+    hello = [each.message for each in cluster.find(late, out.Send) if isinstance(each.message, Hello)][-1]
+    vote = Vote(VoteKind.NULLIFY, 1, 1, bytes(32), bytes(64))  # Any vote makes consensus act on the passed time.
+    cluster.now_ms += PARAMETERS.idle_ms
+    effects = cluster.handle(leader, events.MessageReceived(late, replace(hello, votes=(vote,))))
+    kinds = [type(each.message) if isinstance(each, out.Send) else type(each) for each in effects]
+    assert kinds.index(out.PersistVote) < kinds.index(Hello) < kinds.index(Proposal)
