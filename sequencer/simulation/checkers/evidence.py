@@ -18,7 +18,7 @@ from sequencer.simulation.runtime.node import Observer
 from sequencer.simulation.runtime.scheduler import SECOND
 from sequencer.types.batch import Batch
 from sequencer.types.block import Proposal
-from sequencer.types.evidence import Evidence, EvidenceKind, decode_evidence, encode_evidence
+from sequencer.types.evidence import Equivocation, Evidence, EvidenceKind, decode_evidence, encode_evidence
 from sequencer.types.peer_messages import PeerMessage
 from sequencer.types.primitives import Address, Digest
 from sequencer.types.signing import SignatureKind, compute_signing_bytes
@@ -26,6 +26,7 @@ from sequencer.types.vote import Vote
 
 if TYPE_CHECKING:
     from sequencer.simulation.runtime.node import SimulatedNode
+    from sequencer.simulation.runtime.store import StoreRecord
 
 SignedMessage: TypeAlias = Vote | Proposal | Batch
 
@@ -45,6 +46,8 @@ _RULES_BY_BEHAVIOUR = {"equivocating_leader": ("X4",), "conflicting_voter": ("X1
 
 class EvidenceChecker(Observer):
     """Checks that evidence held by an honest node verifies offline and never accuses an honest validator (I9)."""
+
+    stored_types = (Equivocation,)
 
     def __init__(self, history: RunHistory, verifier: Verifier) -> None:
         self._history = history
@@ -68,14 +71,17 @@ class EvidenceChecker(Observer):
         """Return whether an honest node has evidence that `signer` broke one of `rules`."""
         return any(kind.rule in rules and offender == signer for kind, offender, *_ in self._proven)
 
+    def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
+        """Count an equivocator only once the evidence is durable, because a crash can destroy the only copy (I24)."""
+        if isinstance(record, Equivocation) and node.index not in self._history.faulty:
+            account = self._history.get_committee(record.epoch).validators[record.signer].account
+            self.equivocators.setdefault(account, self._history.now_us)
+
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         if node.index in self._history.faulty:
             return
         rule, signer = evidence.kind.rule, self._history.epochs[evidence.epoch].nodes[evidence.signer]
         self._proven[evidence.kind, signer, evidence.epoch, evidence.number] = None
-        if evidence.kind is not EvidenceKind.INVALID_OBJECT:
-            account = self._history.get_committee(evidence.epoch).validators[evidence.signer].account
-            self.equivocators.setdefault(account, self._history.now_us)
         try:
             decode_evidence(encode_evidence(evidence)).verify(self._history.genesis, self._verifier, self._history)
         except (DecodeError, VerificationError) as error:
