@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from contextlib import suppress
 
 import httpx
 import pytest
@@ -74,8 +75,10 @@ async def test_mutated_requests_leak_no_connections(
         async with trio.open_nursery() as clients:
             for _ in range(10):
                 clients.start_soon(send_and_disconnect, server.port, mutate_request(rng), rng.random() / 20)
-    assert await server.result("seq_status")
-    assert not caplog.records
     with trio.fail_after(20):
-        while await count_connections(server) > 0:
-            await trio.lowlevel.checkpoint()
+        while True:
+            with suppress(httpx.TransportError):  # On a busy machine, the short timeouts also hit these requests.
+                assert await server.result("seq_status")
+                if await count_connections(server) == 0:
+                    break
+    assert not caplog.records
