@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from coincurve import PrivateKey, PublicKey
+from coincurve import PrivateKey
 from msgspec import Struct, structs
 
 from sequencer.ethereum import rlp
 from sequencer.ethereum.hashing import keccak
+from sequencer.ethereum.signatures import V_OFFSET, is_canonical, recover_address, sign_digest, to_address
 
 LEGACY, ACCESS_LIST, DYNAMIC_FEE = 0, 1, 2
 ADDRESS_BYTES = 20
 MAX_INITCODE_BYTES = 49_152
 MAX_NONCE = 2**64 - 2
-_CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 _FIELD_COUNTS = {LEGACY: 9, ACCESS_LIST: 11, DYNAMIC_FEE: 12}
 
 AccessList: TypeAlias = tuple[tuple[bytes, tuple[bytes, ...]], ...]
@@ -100,19 +100,16 @@ def check_transaction(transaction: Transaction) -> None:
 
 def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:
     """Return the transaction signed with a 32-byte secp256k1 key. Its fields are not checked."""
-    signature = PrivateKey(private_key).sign_recoverable(_compute_signing_hash(transaction), hasher=None)
-    r, s, v = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64]), signature[64] + _get_v_base(transaction)
+    signature = sign_digest(private_key, _compute_signing_hash(transaction))
+    r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
+    v = signature[64] - V_OFFSET + _get_v_base(transaction)
     raw = _wrap(transaction.type, [*_list_fields(transaction), v, r, s])
     return structs.replace(transaction, sender=get_address(private_key), v=v, r=r, s=s, raw=raw, hash=keccak(raw))
 
 
 def get_address(private_key: bytes) -> bytes:
     """Return the 20-byte address of a secp256k1 key."""
-    return _to_address(PrivateKey(private_key).public_key)
-
-
-def _to_address(public_key: PublicKey) -> bytes:
-    return keccak(public_key.format(compressed=False)[1:])[-ADDRESS_BYTES:]
+    return to_address(PrivateKey(private_key).public_key)
 
 
 def _parse(raw: bytes) -> Transaction:
@@ -203,11 +200,9 @@ def _get_v_base(transaction: Transaction) -> int:
 
 def _recover_sender(transaction: Transaction) -> bytes:
     parity, r, s = transaction.v - _get_v_base(transaction), transaction.r, transaction.s
-    # EIP-2 forbids the upper half of s, with which anyone could change the hash of a signed transaction.
-    if parity not in (0, 1) or not 0 < r < _CURVE_ORDER or not 0 < s <= _CURVE_ORDER // 2:
+    if parity not in (0, 1) or not is_canonical(r, s):
         raise InvalidTransactionError("invalid sender: invalid transaction v, r, s values")
-    signature = r.to_bytes(32) + s.to_bytes(32) + bytes((parity,))
-    try:
-        return _to_address(PublicKey.from_signature_and_message(signature, _compute_signing_hash(transaction), None))
-    except ValueError:
-        raise InvalidTransactionError("invalid sender: the signature matches no public key") from None
+    signature = r.to_bytes(32) + s.to_bytes(32) + bytes((V_OFFSET + parity,))
+    if (sender := recover_address(_compute_signing_hash(transaction), signature)) is None:
+        raise InvalidTransactionError("invalid sender: the signature matches no public key")
+    return sender
