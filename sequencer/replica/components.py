@@ -110,7 +110,6 @@ class Components:
             self.snapshot_schedule = previous.snapshot_schedule
         self.committee: Committee = self.engine.committees.get_committee(self.engine.header.epoch + is_next_epoch)
         """The committee of the epoch in which these components run."""
-        self._has_ids_in_order = all(each.id == index for index, each in enumerate(self.committee.validators))
         self._redirected_fetches = 0
         self.index, self._keys = config.find_member(self.committee)
         head = self.engine.header.get_base(self.committee.size) if is_next_epoch else self.engine.header
@@ -280,8 +279,6 @@ class Components:
 
     def address(self, effects: list[Effect]) -> list[Effect]:
         """Replace the index of the peer with its id in the effects of this epoch's components."""
-        if self._has_ids_in_order and not self.has_epoch_ended:
-            return effects
         return [self._address(each) if isinstance(each, Send | BanPeer) else each for each in effects]
 
     def _address(self, effect: Send | BanPeer) -> Effect:
@@ -291,7 +288,7 @@ class Components:
             # The members of an old committee may all be gone, and any peer can serve a finalized batch.
             self._redirected_fetches += 1
             peer = sorted(self.peers)[self._redirected_fetches % len(self.peers)]
-        return replace(effect, peer=peer)
+        return effect if peer == effect.peer else replace(effect, peer=peer)
 
     @property
     def keys(self) -> PrivateKeys | None:

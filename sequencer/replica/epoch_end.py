@@ -51,7 +51,7 @@ class EpochEnd:
     @property
     def is_complete(self) -> bool:
         """Whether the node has also stored a proof that agrees with its result, and may enter the next epoch."""
-        is_stored = self.change is not None and self._follower.epoch > self._committee.epoch
+        is_stored = self._follower.epoch > self._committee.epoch
         # mutant: epoch_entered_early
         return is_stored and self.change is not None and self.change.commitment == self._engine.commitment
 
