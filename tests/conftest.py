@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 
 import pytest
 
 from sequencer import keys
+from sequencer.devnet.anvil import Anvil, run_l1_anvil
+from tests.support.tools import TOOL_PATH
 
 
 @pytest.hookimpl(wrapper=True)
@@ -34,3 +36,12 @@ def _cheap_key_encryption() -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _default_hangup() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, nodes would ignore the signal that some tests send.
+
+
+@pytest.fixture(scope="module")
+def l1_anvil() -> Iterator[Anvil]:
+    """An anvil that is set up as an L1."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", TOOL_PATH)
+        with run_l1_anvil() as running:
+            yield running

@@ -138,8 +138,8 @@ async def relay(
     """Post checkpoints until the contract is frozen."""
     assert genesis.l1 is not None
     async with L1Client(access.url) as l1, Client(urls, genesis) as client:
-        patience = DEFAULT_REPLACE_SECONDS if access.pid is None else ANVIL_REPLACE_SECONDS
-        relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client, patience)
+        replace_seconds = DEFAULT_REPLACE_SECONDS if access.pid is None else ANVIL_REPLACE_SECONDS
+        relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client, replace_seconds)
         try:
             await relayer.run(lambda event: report(describe_report(event)), POLL_SECONDS)
         except L1Error as error:

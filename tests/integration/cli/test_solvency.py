@@ -23,14 +23,14 @@ from tests.support.execution import ALICE, ALPHA, BETA, BOB, make_leg
 from tests.support.inbox import L1_SENDER
 from tests.support.rpc_backend import InMemoryBackend
 
-STRANGERS = MAX_CLAIMS_PER_QUERY + 8
+OTHER_ACCOUNTS = MAX_CLAIMS_PER_QUERY + 8
 
 
 @pytest.fixture
 def node() -> InMemoryBackend:
     """Return a node that has only the claims of epoch 0, in which Alice has withdrawn 10 of her 120 gwei."""
     chain = ClaimsHarness(replace(BRIDGE_GENESIS, time_ms=int(time()) * 1_000 - 1_000))
-    deposits = [Deposit(L1_SENDER, ALPHA, number.to_bytes(32), 1) for number in range(STRANGERS)]
+    deposits = [Deposit(L1_SENDER, ALPHA, number.to_bytes(32), 1) for number in range(OTHER_ACCOUNTS)]
     chain.enter(Deposit(L1_SENDER, ALPHA, ALICE, 100), Deposit(L1_SENDER, BETA, ALICE, 20), *deposits)
     chain.send(make_leg(ALPHA, Operation("withdraw", (PAYEE, 10))))
     backend = InMemoryBackend(chain.genesis)
@@ -49,7 +49,7 @@ async def test_S9_node_with_an_alarm_serves_totals_and_all_pages_of_claims(
     await server.result("seq_getClaims", {"payee": "0x" + PAYEE.hex()})
     async with Client(server.url, node.genesis) as client:
         proofs = [*await client.get_claims(PAYEE), *await client.get_claims(RECOVERY, 0)]
-    assert len({proof.claim.id for proof in proofs}) == len(proofs) == STRANGERS + 3
+    assert len({proof.claim.id for proof in proofs}) == len(proofs) == OTHER_ACCOUNTS + 3
     assert {proof.compute_root() for proof in proofs} == {(bytes.fromhex(ether["root"][2:]), 160)}
     node.claims[2] = node.claims[0]
     errors = [await server.error("seq_getSolvency", {"epoch": epoch}) for epoch in (1, 3)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from typing import Any
 
@@ -10,7 +10,7 @@ import pytest
 import structlog
 
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.devnet.anvil import Anvil, run_l1_anvil
+from sequencer.devnet.anvil import Anvil
 from sequencer.devnet.evm_genesis import derive_key
 from sequencer.interop.inbox_relay import InboxRelay
 from sequencer.node import l1_reader
@@ -23,7 +23,7 @@ from sequencer.types.events import L1EntriesFinalized, L1FinalityViolated
 from sequencer.types.inbox import Deposit, Segment, decode_entry
 from tests.support.committee import VERIFY, make_genesis
 from tests.support.inbox import add_l1
-from tests.support.tools import TOOL_PATH, needs_foundry
+from tests.support.tools import needs_foundry
 
 pytestmark = needs_foundry
 
@@ -77,17 +77,9 @@ class Harness:
         return self.reader.get_status().state
 
 
-@pytest.fixture(scope="module")
-def anvil() -> Iterator[Anvil]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", TOOL_PATH)
-        with run_l1_anvil() as running:
-            yield running
-
-
 @pytest.fixture
-async def harness(anvil: Anvil) -> AsyncIterator[Harness]:
-    async with FaultyClient(anvil.url) as l1:
+async def harness(l1_anvil: Anvil) -> AsyncIterator[Harness]:
+    async with FaultyClient(l1_anvil.url) as l1:
         await l1.call("evm_setIntervalMining", [0])
         await l1.call("evm_setAutomine", [True])
         contract = await SettlementContract.deploy(l1, KEY, GENESIS.committee.validators)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from sequencer.cli.main import main
 from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.devnet.anvil import Anvil, run_l1_anvil
+from sequencer.devnet.anvil import Anvil
 from sequencer.devnet.evm_genesis import derive_key
 from sequencer.errors import SequencerError, VerificationError
 from sequencer.ethereum.hashing import keccak
@@ -39,7 +39,7 @@ from sequencer.types.inbox import (
 )
 from sequencer.types.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
 from sequencer.types.signing import encode_signers
-from tests.support.tools import TOOL_PATH, needs_foundry
+from tests.support.tools import needs_foundry
 
 pytestmark = needs_foundry
 
@@ -94,17 +94,9 @@ class Network:
         await self.contract.l1.call(method, list(parameters))
 
 
-@pytest.fixture(scope="module")
-def anvil() -> Iterator[Anvil]:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", TOOL_PATH)
-        with run_l1_anvil() as running:
-            yield running
-
-
 @pytest.fixture
-async def network(anvil: Anvil) -> AsyncIterator[Network]:
-    async with L1Client(anvil.url) as l1:
+async def network(l1_anvil: Anvil) -> AsyncIterator[Network]:
+    async with L1Client(l1_anvil.url) as l1:
         await l1.call("evm_setIntervalMining", [0])
         await l1.call("evm_setAutomine", [True])
         yield Network(await SettlementContract.deploy(l1, KEY, make_validators(0)))
@@ -157,10 +149,18 @@ async def test_connect_refuses_another_chain_and_other_code(network: Network) ->
 
 
 async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_invalid(
-    network: Network, anvil: Anvil, tmp_path: Path
+    network: Network, l1_anvil: Anvil, tmp_path: Path
 ) -> None:
     l1, directory = network.contract.l1, tmp_path / "net"
-    command = ["init", "--home", str(directory), "--validators", "a=10.0.0.1:21500,b=10.0.0.2:21500", "--l1", anvil.url]
+    command = [
+        "init",
+        "--home",
+        str(directory),
+        "--validators",
+        "a=10.0.0.1:21500,b=10.0.0.2:21500",
+        "--l1",
+        l1_anvil.url,
+    ]
     command += ["--l1-key", KEY.hex(), "--recovery-address", "0x" + SENDER.hex()]
     balance = await l1.get_balance(SENDER)
     for invalid in (["--freeze-delay", "3600"], ["--alloc", "0x" + SENDER.hex()]):
@@ -172,7 +172,7 @@ async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_inv
     contract = await SettlementContract.connect(l1, home.genesis.l1)
     validators = home.genesis.get_committee(0).validators
     assert await contract.read("committeeHash()(bytes32)") == compute_l1_committee_hash(validators)
-    assert (await contract.read("freezeDelay()(uint64)"), home.config.l1.url) == (86_400, anvil.url)
+    assert (await contract.read("freezeDelay()(uint64)"), home.config.l1.url) == (86_400, l1_anvil.url)
     assert {rollup.recovery_address for rollup in home.genesis.rollups} == {SENDER}
 
 

@@ -239,7 +239,7 @@ def test_K3_false_accusation_slashes_nobody(chain: StakingChain) -> None:
     assert chain.run(8, "accuse", encode(replace(real, number=8))) == "BAD_SIGNATURE"
     chain.join(4)
     chain.close_epochs()
-    for key, epoch in (("stranger", 0), ("v4", 1), ("v0", 3)):
+    for key, epoch in (("unregistered", 0), ("v4", 1), ("v0", 3)):
         assert chain.accuse(make_offence(GENESIS, key, epoch)) == "STALE"
         assert chain.run(8, "accuse", encode(make_offence(GENESIS, key, epoch))) == "NOT_LIABLE"
     assert chain.accuse(make_offence(GENESIS, "v4", 2)) == ""

@@ -97,3 +97,13 @@ def test_full_node_timer_always_advances_after_a_poll() -> None:
                     break
                 assert timer > now_ms
                 now_ms = timer
+
+
+def test_I14_follower_switches_after_an_invalid_message_of_its_peer_but_not_of_another() -> None:
+    sync = make_follower(0, 1)
+    assert sync.rotation is not None
+    assert sync.rotation.choose(at(0)) == 0
+    sync.on_faulty(1)
+    assert sync.rotation.choose(at(MIN_REQUEST_INTERVAL_MS)) == 0
+    sync.on_faulty(0)
+    assert sync.rotation.choose(at(2 * MIN_REQUEST_INTERVAL_MS)) == 1

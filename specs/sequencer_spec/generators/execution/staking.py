@@ -188,12 +188,12 @@ def _(s: Scenario) -> None:
     accuse(s, replace(real, second=real.first), "the same vote twice", "MALFORMED")
     accuse(s, replace(real, rule=3, first=real.second), "a nullify vote with a digest", "MALFORMED")
     accuse(s, replace(real, key=get_key("v1")), "another key", "BAD_SIGNATURE")
-    accuse(s, equivocate(s, "stranger", 0), "an unregistered key", "STALE")
+    accuse(s, equivocate(s, "unregistered", 0), "an unregistered key", "STALE")
     accuse(s, equivocate(s, "v0", 2), "an epoch whose committee is not fixed", "STALE")
     checkpoints = (sign_checkpoint("v0", 0, 1), sign_checkpoint("v0", 0, 2))
     accuse(s, L1Offence(get_address(get_seed("v0")), 0, *checkpoints), "checkpoints without an L1", "WRONG_CHAIN")
     run(s, BOB, "accuse", encode(replace(real, epoch=1)), expect="BAD_SIGNATURE")
-    run(s, BOB, "accuse", encode(equivocate(s, "stranger", 0)), fails="NOT_LIABLE")
+    run(s, BOB, "accuse", encode(equivocate(s, "unregistered", 0)), fails="NOT_LIABLE")
 
 
 @STAKING.case("two L1 checkpoints for one epoch are slashable", "K3.1 K3.3", has_l1=True)
