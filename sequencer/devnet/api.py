@@ -312,9 +312,10 @@ class Devnet:
         if not self.is_responding(name):
             return False
         heights = {node: self.get_height(node) for node in (name, *others)}
-        if heights[name] + max_lag < max(heights.values()):
+        common = min(heights.values())
+        if common == 0 or heights[name] + max_lag < max(heights.values()):  # The API has no block at height 0.
             return False
-        return len({self.get_commitment(node, min(heights.values())) for node in heights}) == 1
+        return len({self.get_commitment(node, common) for node in heights}) == 1
 
     def wait_until_synced(self, name: str, others: Sequence[str], max_seconds: float = 30.0) -> float:
         """Wait until `is_synced` holds, and return the elapsed seconds."""
