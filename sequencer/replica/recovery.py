@@ -90,12 +90,11 @@ def execute_block(
     """
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
-    end = next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
+    # Decrypted items shift the indices of all others (H8).
+    end = 0 if block.shares else next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
     checked = [(item, config.check_item(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
-    engine.begin(block.header, checked)
-    while not engine.step(max(1, len(items))):
-        pass
-    return engine.finish()
+    engine.begin(block.header, checked, config.verifier)
+    return engine.complete(block.shares)
 
 
 def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:

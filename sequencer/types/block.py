@@ -14,6 +14,7 @@ from msgspec import Meta
 from sequencer.codec import U64, WireStruct, encode
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.types.batch import Batch
+from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_JUSTIFICATION_CERTIFICATES, MAX_LANE_ADVANCE
 from sequencer.types.primitives import Cut, Digest, Epoch, Height, Signature, Tip, View
 from sequencer.types.vote import Certificate
@@ -81,6 +82,8 @@ class FinalizedBlock(WireStruct, frozen=True):
     """None if the block became final through the finalization of a descendant (C4)."""
     batches: Annotated[tuple[Batch, ...], Meta(max_length=MAX_COMMITTEE_SIZE * MAX_LANE_ADVANCE)]
     """The batches that the cut adds, in execution order (O3)."""
+    shares: Annotated[tuple[ValidatorShares, ...], Meta(max_length=MAX_COMMITTEE_SIZE)] = ()
+    """Enough shares to decrypt the block's encrypted bundles. Nodes may hold different sets (H10)."""
 
 
 def make_genesis_header(epoch: Epoch, chain_id: Digest, time_ms: int, lanes: int) -> BlockHeader:

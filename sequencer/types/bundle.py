@@ -55,6 +55,10 @@ ACCUSE = "accuse"
 SET_EXIT = "set_exit"
 """The system operation set_exit(payee), which registers the L1 address that may claim the account's ether (S7)."""
 
+DECRYPT = "decrypt"
+"""The system operation decrypt(gas), which marks an encrypted bundle (H4)."""
+CIPHERTEXT_BYTES_PER_WORK = 128
+
 WITHDRAW = "withdraw"
 """The operation withdraw(payee, amount), which moves ether to the L1 (B6)."""
 SEND = "send"
@@ -203,7 +207,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     access: AccessSet | None
     """None stands for the keys that the leg names on an embedded rollup, and for all keys on an external one (A7)."""
     entries: Annotated[tuple[Annotated[bytes, Meta(min_length=1)], ...], Meta(max_length=MAX_ENTRIES_PER_LEG)] = ()
-    """Opaque byte strings that the leg publishes if the bundle commits. See A22, and A36 for transactions."""
+    """Opaque byte strings that the leg publishes if the bundle commits. See also A22, A36 and H4."""
 
     def validate(self) -> None:
         if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):
@@ -292,6 +296,12 @@ class Bundle(WireStruct, frozen=True, dict=True):
         return self.legs[0].rollup == SYSTEM_NAMESPACE
 
     @property
+    def is_encrypted(self) -> bool:
+        """Whether this is a system item that carries another item in encrypted form (H4)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and bool(leg.operations) and leg.operations[0].name == DECRYPT
+
+    @property
     def value(self) -> int:
         """The fee balance that the bundle spends in addition to its fee if it commits."""
         if self.is_system:
@@ -374,7 +384,10 @@ class Bundle(WireStruct, frozen=True, dict=True):
         for leg in self.legs:
             steps += len(leg.operations) + len(leg.conditions)
             lookups += len(leg.access or ())
-        return 1 + (4 * steps + lookups) // 16
+        work = 1 + (4 * steps + lookups) // 16
+        if self.legs[0].entries and self.is_encrypted:
+            work += sum(map(len, self.legs[0].entries)) // CIPHERTEXT_BYTES_PER_WORK
+        return work
 
     @property
     def signing_bytes(self) -> bytes:

@@ -15,8 +15,10 @@ from typing import TypeAlias
 
 from sequencer.types.bundle import Argument, Bundle, BundleHeader, HeightWindow, Operation, OutputReference, TimeWindow
 from sequencer.types.client_bundle import read_client_transactions
+from sequencer.types.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.types.genesis import ExecutorSet, ItemRules
 from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.parameters import MAX_ITEM_GAS
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 BURN = "burn"
@@ -41,6 +43,8 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
     if rejection := check_chain_and_window(bundle, rules.chain_id):
         return rejection
+    if bundle.is_encrypted:
+        return _check_system_item(bundle) or _check_encrypted_bundle(bundle)
     if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
         transactions = read_client_transactions(bundle, rules)
         return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
@@ -82,6 +86,20 @@ def _check_system_item(bundle: Bundle) -> Rejection | None:
     ):
         if not is_valid:
             return Rejection(Reason.MALFORMED, f"item.body.{field}", f"{requirement} in a system item")
+    return None
+
+
+def _check_encrypted_bundle(bundle: Bundle) -> Rejection | None:
+    """Check the public fields. Execution verifies the ciphertexts after it has charged the fee (H4)."""
+    leg = bundle.legs[0]
+    gas = leg.operations[0].arguments[0] if len(leg.operations[0].arguments) == 1 else None
+    for field, is_valid, requirement in (
+        ("conditions", not leg.conditions, "must be empty"),
+        ("operations[0].arguments", type(gas) is int and gas <= MAX_ITEM_GAS, f"must be [gas <= {MAX_ITEM_GAS}]"),
+        ("entries", 1 <= len(leg.entries) <= MAX_CIPHERTEXTS, f"must be 1 to {MAX_CIPHERTEXTS} ciphertexts"),
+    ):
+        if not is_valid:
+            return Rejection(Reason.MALFORMED, f"item.body.legs[0].{field}", f"{requirement} in an encrypted bundle")
     return None
 
 

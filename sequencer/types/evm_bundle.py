@@ -26,6 +26,8 @@ from sequencer.types.primitives import Digest, Nonce, RollupId
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
 EVM_ACCOUNT_BYTES = ADDRESS_BYTES + 4
+PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(ADDRESS_BYTES)
+"""An access list entry for this address makes a transaction valid only inside one encrypted bundle (H5)."""
 
 
 def make_evm_account(rollup: RollupId, address: bytes) -> bytes:
@@ -152,8 +154,11 @@ class EvmBundle:
         return 1_024 + 3 * len(self.item_bytes) + 80 * objects
 
 
-def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
-    """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed."""
+def check_evm_item(item: bytes, rules: ItemRules, plaintext_marker: Digest | None = None) -> EvmBundle | Rejection:
+    """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed.
+
+    `plaintext_marker` is that of the encrypted bundle from which the item was decrypted, if any.
+    """
     wire, transactions = decode(item, EvmItem, "item"), []
     for index, raw in enumerate(wire.transactions):
         try:
@@ -161,7 +166,18 @@ def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
     bundle = make_evm_bundle(transactions, wire.body, rules, item)
-    return bundle if isinstance(bundle, Rejection) else check_binding(bundle, rules.chain_id) or bundle
+    if isinstance(bundle, Rejection):
+        return bundle
+    return check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker) or bundle
+
+
+def _check_plaintext_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
+    for index, transaction in enumerate(bundle.transactions):
+        found = [keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS]
+        if found != ([] if marker is None else [(marker,)]):
+            detail = "transaction is valid only in the encrypted bundle that its 0xe2c0 access list entry names"
+            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
+    return None
 
 
 def make_evm_bundle(

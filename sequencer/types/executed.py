@@ -88,3 +88,5 @@ class ExecutedBlock:
     """The details of `outcomes`, in the order in which they were decided."""
     evm_blocks: tuple[EvmBlock, ...] = ()
     """The blocks that embedded EVM rollups sealed, sorted by rollup. Each hash is its rollup's receipt root (A33)."""
+    plaintexts: tuple[bytes, ...] = ()
+    """The decrypted items. They precede the items of the block's batches in `results` (H8)."""

@@ -36,6 +36,7 @@ from sequencer.types.attestation import (
 from sequencer.types.bundle import ACCUSE, SET_KEYS, Bundle, BundleHeader
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
+from sequencer.types.encrypted_bundle import compute_plaintext_marker, get_declared_gas
 from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
 from sequencer.types.genesis import ItemRules
 from sequencer.types.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
@@ -71,6 +72,7 @@ SYSTEM_ITEM_KIND = 6
 _ITEM_OVERHEAD_BYTES = 1_024
 _OBJECT_BYTES = 112
 _INBOX_PREFIX = bytes((0x93, INBOX_KIND))
+_CLIENT_PREFIXES = (bytes((0x93, ItemKind.BUNDLE)), bytes((0x93, ItemKind.EVM_BUNDLE)))
 
 
 class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value, tag_field="kind"):
@@ -234,8 +236,13 @@ def check_items(items: Iterable[bytes], rules: ItemRules, verifier: Verifier) ->
     return tuple(check_item(item, rules, verifier) for item in items)
 
 
-def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem:
-    """Decode an untrusted item and run every check that needs no state. This function never raises."""
+def check_item(
+    item: bytes, rules: ItemRules, verifier: Verifier, plaintext_marker: Digest | None = None
+) -> CheckedItem:
+    """Decode an untrusted item and run every check that needs no state. This function never raises.
+
+    Only `check_plaintext` passes `plaintext_marker`.
+    """
     if len(item) > MAX_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")
     try:
@@ -248,7 +255,7 @@ def check_item(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem
                 rejection = _check_signed_argument(signed.bundle, rules, verifier)
             return rejection or signed
         if kind == ItemKind.EVM_BUNDLE:
-            return check_evm_item(item, rules)
+            return check_evm_item(item, rules, plaintext_marker)
         if kind == ItemKind.DELIVER:
             delivery = decode(item, _DeliveryItem, "item").body
             return _check_delivery(delivery, rules) or delivery
@@ -292,11 +299,33 @@ def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Clie
     """Run the stateless checks of an item that arrives through the L1 (B8)."""
     if len(item) > inbox.MAX_FORCED_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"must have at most {inbox.MAX_FORCED_ITEM_BYTES} bytes to be forced")
-    if item[:2] not in (bytes((0x93, ItemKind.BUNDLE)), bytes((0x93, ItemKind.EVM_BUNDLE))):
+    if item[:2] not in _CLIENT_PREFIXES:
         return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions")
     checked = check_item(item, rules, verifier)
     if isinstance(checked, EvmBundle) and checked.gas > inbox.MAX_FORCED_GAS:
         return Rejection(Reason.OVERSIZE, "item.transactions", f"must have at most {inbox.MAX_FORCED_GAS} gas in total")
+    if isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
+        return Rejection(Reason.UNKNOWN_KIND, "item.body", "must not be encrypted to be forced; force its plaintext")
+    assert isinstance(checked, ClientItem | Rejection)
+    return checked
+
+
+def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:
+    """Run the stateless checks of a decrypted item, and check that it is bound to its encrypted bundle (H5)."""
+    if item[:2] not in _CLIENT_PREFIXES:
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions")
+    checked = check_item(item, rules, verifier, compute_plaintext_marker(encrypted))
+    if isinstance(checked, EvmBundle) and checked.gas > get_declared_gas(encrypted):
+        return Rejection(Reason.OVERSIZE, "item.transactions", "must not have more gas than the encrypted bundle")
+    if isinstance(checked, SignedBundle):
+        bundle = checked.bundle
+        # An execution client would accept the revealed transactions from anyone.
+        if bundle.is_system or any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
+            detail = "must not address the system or an execution client to be encrypted"
+            return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
+        if checked.nonces != (((encrypted.payer, encrypted.channel), encrypted.sequence),):
+            detail = "must have the payer, channel and sequence number of the encrypted bundle"
+            return Rejection(Reason.BAD_BINDING, "item.body", detail)
     assert isinstance(checked, ClientItem | Rejection)
     return checked
 

@@ -70,13 +70,18 @@ class Reason(str, enum.Enum):
     RESERVE = "RESERVE"
     """A delivery's amount exceeds what its source rollup holds of the asset (A24)."""
     BAD_BINDING = "BAD_BINDING"
-    """An Ethereum transaction is outside the bundle that it is bound to, or in one that it is not bound to (A30)."""
+    """An Ethereum transaction is outside the bundle that it is bound to, or in one that it is not bound to (A30).
+
+    The same holds for a plaintext and its encrypted bundle (H5).
+    """
     UNDERPRICED = "UNDERPRICED"
     """An Ethereum transaction offers less than the base fee, or too little to replace a pending one (A29, O10)."""
     CONDITION_FAILED = "CONDITION_FAILED"
     """An unsigned condition of an Ethereum transaction is false (A31)."""
     GAS_FULL = "GAS_FULL"
     """The EVM rollups have spent their gas budget. The mempool retries the item (A34)."""
+    DECRYPTION_FULL = "DECRYPTION_FULL"
+    """The block has admitted as many encrypted bundles as it may. The mempool retries the item (H6)."""
     DUPLICATE = "DUPLICATE"
     """The log already contains the certificate, the offender is already slashed, or the mempool has the bundle."""
     QUEUE_FULL = "QUEUE_FULL"

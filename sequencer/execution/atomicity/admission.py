@@ -44,9 +44,12 @@ class AdmissionChecks:
         self._window = window
         self._decisions = decisions
 
-    def check_bundle(self, index: int, bundle: Bundle, max_fee: int) -> PendingItem | Rejection:
+    def check_bundle(
+        self, index: int, bundle: Bundle, max_fee: int, is_decrypted: bool = False
+    ) -> PendingItem | Rejection:
         """Return a new `PendingItem` for the bundle at `index`, or the first failed check."""
-        rejection = system_state.check_payer(self._system, bundle, self.get_validity_height(bundle), max_fee)
+        height = self.get_validity_height(bundle)
+        rejection = system_state.check_payer(self._system, bundle, height, max_fee, is_decrypted)
         rejection = rejection or system_state.check_state_room(bundle, self._system.get_amount, self._config.parameters)
         if rejection is not None:
             return rejection

@@ -114,15 +114,16 @@ class Coordinator:
                     run.revert()
 
     def apply(
-        self, index: int, item_bytes: bytes, checked: CheckedItem, is_forced: bool = False
+        self, index: int, item_bytes: bytes, checked: CheckedItem, is_forced: bool = False, is_decrypted: bool = False
     ) -> ItemResult | Sliced[ItemResult]:
         """Apply the block's item at `index` and queue any pending items that it affects.
 
         Ethereum transactions return a computation instead, which must finish before any other call or flush.
-        `is_forced` marks an item from the L1 inbox. `BlockRun` handles INBOX items themselves.
+        `is_forced` marks an item from the L1 inbox, and `is_decrypted` the plaintext of an encrypted bundle. `BlockRun`
+        handles INBOX items and encrypted bundles themselves.
         """
         if isinstance(checked, SignedBundle):
-            return self._apply_bundle(index, checked.bundle, is_forced)
+            return self._apply_bundle(index, checked.bundle, is_forced, is_decrypted)
         if isinstance(checked, EvmBundle):
             return self._apply_evm_bundle(index, checked, is_forced)
         if isinstance(checked, ListedEntry):
@@ -140,6 +141,11 @@ class Coordinator:
         if rejection is not None:
             return ItemResult(index, item_id, Status.INADMISSIBLE, rejection.reason.value, 0)
         return ItemResult(index, item_id, Status.COMMIT, "", 0)
+
+    def record_encrypted(self, index: int, bundle: Bundle, outcome: BundleOutcome, fee: int) -> ItemResult:
+        """Record the outcome of an encrypted bundle, which paid its fee at the start of the block (H9)."""
+        self._decisions.add_entry(bundle.id, (self._block.height, index), outcome, fee)
+        return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
     @property
     def has_queued_items(self) -> bool:
@@ -198,15 +204,16 @@ class Coordinator:
     def _get_admission(self, is_forced: bool) -> AdmissionChecks:
         return self._forced_admission if is_forced else self._admission
 
-    def _apply_bundle(self, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
+    def _apply_bundle(self, index: int, bundle: Bundle, is_forced: bool, is_decrypted: bool) -> ItemResult:
         if bundle.is_system or (self._table.is_independent(bundle) and not bundle.send_count):
-            return self._apply_independent(index, bundle, is_forced)
+            return self._apply_independent(index, bundle, is_forced, is_decrypted)
         max_fee = fees.compute_max_fee(bundle, self._get_config(is_forced).parameters)
         admission = self._get_admission(is_forced)
-        item = admission.check_bundle(index, bundle, max_fee)
+        item = admission.check_bundle(index, bundle, max_fee, is_decrypted)
         if isinstance(item, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
-        system_state.consume_sequence(self._system, bundle)
+        if not is_decrypted:
+            system_state.consume_sequence(self._system, bundle)
         item.is_forced = is_forced
         outcome, run = admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
@@ -230,9 +237,9 @@ class Coordinator:
         self._decisions.add_evm_bundle(bundle, (self._block.height, index), outcome, failure)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, 0)
 
-    def _apply_independent(self, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
+    def _apply_independent(self, index: int, bundle: Bundle, is_forced: bool, is_decrypted: bool) -> ItemResult:
         """Decide a bundle that cannot wait for anything. This fast path avoids building a `PendingItem`."""
-        result = self._run_independent(bundle, is_forced)
+        result = self._run_independent(bundle, is_forced, is_decrypted)
         if isinstance(result, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, result.reason.value, 0)
         outcome, fee, evaluation = result
@@ -240,13 +247,13 @@ class Coordinator:
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
     def _run_independent(
-        self, bundle: Bundle, is_forced: bool = False
+        self, bundle: Bundle, is_forced: bool = False, is_decrypted: bool = False
     ) -> tuple[BundleOutcome, int, Evaluation] | Rejection:
         """Admit, charge and run a bundle, and return its outcome, fee and evaluation."""
         parameters = self._get_config(is_forced).parameters
         height = self._forced_admission.get_validity_height(bundle) if is_forced else self._block.height
         fee = fees.compute_fee(bundle, parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, height, fee, parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, height, fee, parameters, is_decrypted)
         if rejection is not None:
             return rejection
         run = self.runner.run_independent(bundle, self._block)

@@ -95,10 +95,10 @@ class BlockDecisions:
         else:
             self.decided.append(DecidedItem(bundle, decision, (), evaluation.get_failures(), ()))
 
-    def add_entry(self, entry_id: Digest, position: tuple[Height, int], outcome: BundleOutcome) -> None:
-        """Record an inbox entry that had nothing to wait for. It has no verdicts."""
+    def add_entry(self, entry_id: Digest, position: tuple[Height, int], outcome: BundleOutcome, fee: int = 0) -> None:
+        """Record an encrypted bundle, or an inbox entry that had nothing to wait for. Neither has verdicts."""
         self._statuses[entry_id] = outcome.status
-        decision = Decision(entry_id, *position, outcome.status, outcome.reason, 0, ())
+        decision = Decision(entry_id, *position, outcome.status, outcome.reason, fee, ())
         self.decided.append(DecidedItem(None, decision, (), (), ()))
 
     def add_evm_bundle(

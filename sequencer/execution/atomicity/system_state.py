@@ -83,24 +83,34 @@ def check_admission(
 
 
 def admit_and_charge(
-    system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters
+    system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters, is_decrypted: bool = False
 ) -> Rejection | None:
-    """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing."""
-    sequence_key, balance_key = make_sequence_key(bundle.payer, bundle.channel), make_fee_balance_key(bundle.payer)
+    """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing.
+
+    A decrypted bundle uses the sequence number that its encrypted bundle has already consumed (H8).
+    """
+    balance_key = make_fee_balance_key(bundle.payer)
     balance = system.get_amount(balance_key)
-    rejection = check_admission(bundle, height, system.get_amount(sequence_key), balance, fee)
+    rejection = check_admission(bundle, height, _get_expected_sequence(system, bundle, is_decrypted), balance, fee)
     rejection = rejection or check_state_room(bundle, system.get_amount, parameters)
     if rejection is None:
-        consume_sequence(system, bundle)
+        if not is_decrypted:
+            consume_sequence(system, bundle)
         # mutant: fee_not_burned
         system.set(balance_key, balance - fee)
         system.set(BURNED_KEY, system.get_amount(BURNED_KEY) + fee)
     return rejection
 
 
-def check_payer(system: Journal, bundle: Bundle, height: Height, max_fee: int) -> Rejection | None:
+def _get_expected_sequence(system: Journal, bundle: Bundle, is_decrypted: bool) -> int:
+    return bundle.sequence if is_decrypted else system.get_amount(make_sequence_key(bundle.payer, bundle.channel))
+
+
+def check_payer(
+    system: Journal, bundle: Bundle, height: Height, max_fee: int, is_decrypted: bool = False
+) -> Rejection | None:
     """Run `check_admission` with the payer's current sequence number and fee balance."""
-    sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.channel))
+    sequence = _get_expected_sequence(system, bundle, is_decrypted)
     return check_admission(bundle, height, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), max_fee)
 
 

@@ -12,10 +12,12 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping, Sequence
 from typing import cast
 
+from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.inbox import admit_segment
 from sequencer.execution.engine.claims import Assignment, assign_claims
 from sequencer.execution.engine.commitments import BlockLeaves
+from sequencer.execution.engine.decryption import BlockDecryption, DecryptionRound
 from sequencer.execution.engine.epoch_end import end_epoch, record_ether_claims
 from sequencer.execution.messaging.outbox import OutboxTracker
 from sequencer.execution.vm.evm.execution import GAS_PER_SLICE, Sliced
@@ -23,11 +25,21 @@ from sequencer.execution.vm.interface import VM, BlockContext
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader
+from sequencer.types.bundle import Bundle
 from sequencer.types.committee import CommitteeSource
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import GAS_PER_WORK, CertifiedSegment, CheckedItem, compute_item_id, get_work
-from sequencer.types.outcome import ItemResult, Reason, Status
+from sequencer.types.item import (
+    GAS_PER_WORK,
+    CertifiedSegment,
+    CheckedItem,
+    ClientItem,
+    SignedBundle,
+    compute_item_id,
+    get_work,
+)
+from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.types.share_allocation import allocate_shares
 
 WORK_PER_FLUSH = 512
 """The work after which buffered writes are hashed. Larger flushes share more tree nodes but make a step longer."""
@@ -54,6 +66,7 @@ class BlockRun:
         header: BlockHeader,
         items: Sequence[tuple[bytes, CheckedItem]],
         committees: CommitteeSource,
+        verifier: Verifier,
     ) -> None:
         self.header = header
         self.states = dict(states)
@@ -82,7 +95,20 @@ class BlockRun:
         """Whether all items, re-evaluations and timeouts have been processed."""
         self.is_done = False
         """Whether the block is executed and its outcomes are hashed."""
+        self._decryption: BlockDecryption | None = None
+        self._decrypting: Generator[int, None, None] | None = None
+        self.plaintexts: Sequence[ClientItem] = ()
+        """The decrypted items, which precede the items of the batches (H8)."""
+        if encrypted := [each.bundle for _, each in items if type(each) is SignedBundle and each.bundle.is_encrypted]:
+            allocation = allocate_shares(committees.get_committee(header.epoch))
+            self._decryption = BlockDecryption(genesis, header, allocation, verifier)
+            self._decrypting = self._decrypt(self._decryption, encrypted)
         coordinator.begin(self._context, self._system, vms)
+
+    @property
+    def decryption_round(self) -> DecryptionRound | None:
+        """The block's round, once its encrypted bundles are admitted. Execution pauses until it is complete."""
+        return None if self._decryption is None else self._decryption.round
 
     @property
     def has_all_items(self) -> bool:
@@ -93,7 +119,11 @@ class BlockRun:
         """Execute or hash for `max_work` units of work, exceeding that by at most one bundle or one flush."""
         remaining = max_work
         while remaining > 0:
-            if self._due_flushes:
+            if self._decrypting is not None:
+                if self.decryption_round is not None and not self.decryption_round.is_complete:
+                    return
+                remaining -= next(self._decrypting, 0)
+            elif self._due_flushes:
                 remaining -= self._flush(self._due_flushes.pop()) // WRITES_PER_WORK
             elif not self._is_executed:
                 remaining -= self._execute(remaining)
@@ -106,6 +136,11 @@ class BlockRun:
                 self.is_done = self.leaves.hash_outcomes(remaining * OUTCOMES_PER_WORK)
                 return
         self.leaves.flush(self._coordinator.decided)
+
+    def _decrypt(self, decryption: BlockDecryption, bundles: Sequence[Bundle]) -> Generator[int, None, None]:
+        yield from decryption.run(bundles, self._system)
+        self.plaintexts, self._decrypting = decryption.plaintexts, None
+        self._items = (*((each.item_bytes, each) for each in self.plaintexts), *self._items)
 
     def _execute(self, max_work: int) -> int:
         """Process re-evaluations, items or a timeout, in that order of priority, and return the work done.
@@ -134,8 +169,11 @@ class BlockRun:
             item, checked = self._items[index]
             if isinstance(checked, CertifiedSegment):
                 result: ItemResult | Sliced[ItemResult] = self._apply_segment(index, item, checked)
+            elif self._decryption is not None and isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
+                result = self._conclude_encrypted(index, checked.bundle, self._decryption)
             else:
-                result = self._paused or self._coordinator.apply(index, item, checked, index in self._entries)
+                is_forced, is_decrypted = index in self._entries, index < len(self.plaintexts)
+                result = self._paused or self._coordinator.apply(index, item, checked, is_forced, is_decrypted)
             if isinstance(result, ItemResult):
                 work += get_work(checked)
             else:
@@ -153,6 +191,12 @@ class BlockRun:
             if work >= max_work or self._coordinator.has_queued_items:
                 break
         return work
+
+    def _conclude_encrypted(self, index: int, bundle: Bundle, decryption: BlockDecryption) -> ItemResult:
+        conclusion = decryption.conclude_next(self.results)
+        if isinstance(conclusion, Rejection):
+            return ItemResult(index, bundle.id, Status.INADMISSIBLE, conclusion.reason.value, 0)
+        return self._coordinator.record_encrypted(index, bundle, *conclusion)
 
     def _apply_segment(self, index: int, item: bytes, certified: CertifiedSegment) -> ItemResult:
         """Admit an INBOX item and make its entries the next items of the block."""

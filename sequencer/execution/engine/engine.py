@@ -4,7 +4,7 @@ The replica executes each block in bounded steps:
 
     engine.begin(header, items)
     while not engine.step(max_work):
-        ...  # Handle other events.
+        ...  # Handle other events, and add shares to `engine.decryption_round` if there is one.
     executed = engine.finish()
 
 Queries always see the state after the last `finish`. Every node executes the embedded rollups. Only its executors
@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.crypto.signatures import Verifier, verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.ethereum.block import EvmBlock
 from sequencer.execution.atomicity import system_state
@@ -28,13 +29,14 @@ from sequencer.execution.atomicity.decisions import DecidedHeight
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_table import restore_table
-from sequencer.execution.engine.block_run import BlockRun
+from sequencer.execution.engine.block_run import WORK_PER_FLUSH, BlockRun
 from sequencer.execution.engine.commitments import (
     EMPTY_ROOT,
     make_commitment,
     make_genesis_commitment,
     make_genesis_execution_entries,
 )
+from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.history import StateVersion
@@ -57,10 +59,11 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.claims import EpochClaims, compute_claims_root
 from sequencer.types.commitment import is_checkpoint_block
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.inbox import ETHER_DEPOSITED_KEY
-from sequencer.types.item import CheckedItem
+from sequencer.types.item import CheckedItem, ClientItem
 from sequencer.types.l1 import BridgeState
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection
@@ -274,8 +277,12 @@ class ExecutionEngine(ExecutedState):
         """Whether a block has begun and is not finished."""
         return self._run is not None
 
-    def begin(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> None:
+    def begin(
+        self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], verifier: Verifier = verify_ed25519
+    ) -> None:
         """Start the next block. `items` pairs each item's bytes with the result of its stateless checks.
+
+        `verifier` checks the signatures of decrypted bundles.
 
         Raises:
             LocalError: Another block is in progress, or `header` is not a child of the latest executed block.
@@ -287,7 +294,7 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
         states, vms = self._latest.states, self.create_vms()
         self._run = BlockRun(
-            self._genesis, self._coordinator, self.outboxes, states, vms, header, items, self.committees
+            self._genesis, self._coordinator, self.outboxes, states, vms, header, items, self.committees, verifier
         )
         self._backlog_work = self._coordinator.get_unresolved_work()
 
@@ -296,6 +303,30 @@ class ExecutionEngine(ExecutedState):
         run = self._get_run()
         run.step(max_work)
         return run.is_done
+
+    @property
+    def decryption_round(self) -> DecryptionRound | None:
+        """The shares of the block in progress, if it needs any. `step` does nothing until the round is complete."""
+        return None if self._run is None else self._run.decryption_round
+
+    @property
+    def plaintexts(self) -> Sequence[ClientItem]:
+        """The decrypted items of the block in progress."""
+        return self._get_run().plaintexts
+
+    def complete(self, shares: Iterable[ValidatorShares] = ()) -> ExecutedBlock:
+        """Run the rest of the block without pausing, and finish it.
+
+        Raises:
+            LocalError: The block has encrypted bundles, and `shares` lacks a threshold of valid shares.
+        """
+        while not self.step(WORK_PER_FLUSH):
+            if (pending := self.decryption_round) is not None and not pending.is_complete:
+                for each in shares:
+                    pending.add(each)
+                if not pending.is_complete:
+                    raise LocalError(f"height {self.height + 1} lacks decryption shares")
+        return self.finish()
 
     def finish(self) -> ExecutedBlock:
         """Compute the block's commitment and publish its state to queries. Raise `LocalError` if items remain."""
@@ -335,6 +366,7 @@ class ExecutionEngine(ExecutedState):
             version.entries,
             decisions,
             tuple(sealed.values()),
+            tuple([each.item_bytes for each in run.plaintexts]),
         )
 
     def _make_version(self, run: BlockRun, sealed: Mapping[RollupId, EvmBlock]) -> StateVersion:

@@ -1,0 +1,191 @@
+"""Admit and decrypt a block's encrypted bundles before any of its items runs (H6 to H9).
+
+Validators release shares only for the bundles that the finalized block has admitted. One that is censored, ordered too
+early or unfunded therefore stays secret. Every sufficient set of shares gives the same plaintexts, so nodes need not
+agree on which shares they use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Sequence
+from dataclasses import dataclass
+
+from sequencer.crypto.pvss import SHARE_BYTES, Ciphertext
+from sequencer.crypto.signatures import Verifier
+from sequencer.execution.atomicity import gas_budget, system_state
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
+from sequencer.state.journal import Journal
+from sequencer.types import fees
+from sequencer.types.block import BlockHeader
+from sequencer.types.bundle import Bundle
+from sequencer.types.encrypted_bundle import ValidatorShares, compute_label, get_block_capacity, get_declared_gas, unpad
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import ClientItem, check_plaintext
+from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.types.primitives import ValidatorIndex
+from sequencer.types.share_allocation import ShareAllocation
+
+WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS", pays_full_fee=True)
+BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT", pays_full_fee=True)
+
+
+def _make_plaintext_abort(reason: str) -> BundleOutcome:
+    return BundleOutcome(Status.ABORT, f"BAD_PLAINTEXT:{reason}", pays_full_fee=True)
+
+
+class DecryptionRound:
+    """Collects the decryption shares for the valid ciphertexts of one block (H7)."""
+
+    def __init__(self, allocation: ShareAllocation, ciphertexts: Sequence[Ciphertext]) -> None:
+        self._allocation = allocation
+        self._ciphertexts = ciphertexts
+        self._accepted: dict[ValidatorIndex, ValidatorShares] = {}
+        self._missing = allocation.recipients.threshold
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the shares suffice to decrypt."""
+        return self._missing <= 0
+
+    @property
+    def shares(self) -> tuple[ValidatorShares, ...]:
+        """The accepted shares in order of validator."""
+        return tuple(self._accepted[validator] for validator in sorted(self._accepted))
+
+    def needs(self, validator: ValidatorIndex) -> bool:
+        """Return whether valid shares of this validator would be of use."""
+        return not self.is_complete and validator not in self._accepted and bool(self._list_slots(validator))
+
+    def release(self, validator: ValidatorIndex, decryption_key: bytes) -> ValidatorShares | None:
+        """Compute and accept this node's own shares. Return None if it holds none."""
+        parts = [ciphertext.create_share(index, decryption_key) for ciphertext, index in self._list_slots(validator)]
+        shares = ValidatorShares(validator, b"".join(parts))
+        if self.needs(validator):
+            self._accept(shares)
+        return shares if parts else None
+
+    def add(self, shares: ValidatorShares) -> bool:
+        """Verify and accept a validator's shares. Return False if any is invalid. Unneeded shares are not verified."""
+        slots = self._list_slots(shares.validator)
+        if not slots or len(shares.shares) != SHARE_BYTES * len(slots):
+            return False
+        if not self.needs(shares.validator):
+            return True
+        for position, (ciphertext, index) in enumerate(slots):
+            if not ciphertext.is_valid_share(index, _get_share(shares, position)):
+                return False
+        self._accept(shares)
+        return True
+
+    def decrypt(self, number: int) -> bytes | None:
+        """Decrypt the ciphertext at position `number`, or return None if its body is invalid. Needs `is_complete`."""
+        shares = {}
+        for accepted in self._accepted.values():
+            indices = self._allocation.indices[accepted.validator]
+            for position, index in enumerate(indices, number * len(indices)):
+                shares[index] = _get_share(accepted, position)
+        return self._ciphertexts[number].decrypt(shares)
+
+    def _accept(self, shares: ValidatorShares) -> None:
+        self._accepted[shares.validator] = shares
+        self._missing -= len(self._allocation.indices[shares.validator])
+
+    def _list_slots(self, validator: ValidatorIndex) -> list[tuple[Ciphertext, int]]:
+        indices = self._allocation.indices[validator] if validator < len(self._allocation.indices) else ()
+        return [(ciphertext, index) for ciphertext in self._ciphertexts for index in indices]
+
+
+def _get_share(shares: ValidatorShares, position: int) -> bytes:
+    return shares.shares[SHARE_BYTES * position : SHARE_BYTES * (position + 1)]
+
+
+@dataclass(slots=True)
+class _Admitted:
+    bundle: Bundle
+    fee: int
+    outcome: BundleOutcome = BAD_CIPHERTEXT
+    plaintext_index: int | None = None
+    """The index of the plaintext among the block's items, if it passed the stateless checks."""
+
+
+class BlockDecryption:
+    """The first phase of a block that contains encrypted bundles."""
+
+    def __init__(
+        self, genesis: Genesis, header: BlockHeader, allocation: ShareAllocation | None, verifier: Verifier
+    ) -> None:
+        self._genesis = genesis
+        self._header = header
+        self._allocation = allocation
+        self._verifier = verifier
+        self._admissions: list[_Admitted | Rejection] = []
+        self._concluded = 0
+        self.round: DecryptionRound | None = None
+        """Set after admission, unless no admitted bundle has a valid ciphertext."""
+        self.plaintexts: list[ClientItem] = []
+        """The decrypted items that passed the stateless checks. They become the first items of the block (H8)."""
+
+    def run(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
+        """Process the block's encrypted bundles in order, yielding the work done after each step.
+
+        Once `round` is set, the caller must complete it before it resumes the generator.
+        """
+        self._admit(bundles, system)
+        valid: list[tuple[_Admitted, Ciphertext]] = []
+        for admitted in self._admissions:
+            if isinstance(admitted, _Admitted):
+                if (ciphertext := self._verify(admitted)) is not None:
+                    valid.append((admitted, ciphertext))
+                yield admitted.bundle.work
+        if self._allocation is None or not valid:
+            return
+        self.round = DecryptionRound(self._allocation, [ciphertext for _, ciphertext in valid])
+        yield 0
+        for number, (admitted, _) in enumerate(valid):
+            if (padded := self.round.decrypt(number)) is not None and (item := unpad(padded)) is not None:
+                self._add_plaintext(admitted, item)
+            yield admitted.bundle.work
+
+    def conclude_next(self, results: Sequence[ItemResult]) -> tuple[BundleOutcome, int] | Rejection:
+        """Return the outcome and fee of the next encrypted bundle, given the results of the earlier items (H9)."""
+        admitted = self._admissions[self._concluded]
+        self._concluded += 1
+        if isinstance(admitted, Rejection):
+            return admitted
+        if admitted.plaintext_index is None:
+            return admitted.outcome, admitted.fee
+        result = results[admitted.plaintext_index]
+        return (_make_plaintext_abort(result.reason) if result.status is Status.INADMISSIBLE else COMMIT), admitted.fee
+
+    def _admit(self, bundles: Sequence[Bundle], system: Journal) -> None:
+        """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
+        parameters, room = self._genesis.parameters, get_block_capacity(self._allocation)
+        available_gas = gas_budget.get_available_gas(system.get_amount, self._header.time_ms, parameters)
+        for bundle in bundles:
+            fee, gas = fees.compute_fee(bundle, parameters), get_declared_gas(bundle)
+            rejection = system_state.check_payer(system, bundle, self._header.height, fee)
+            if rejection is None and not room:
+                rejection = Rejection(Reason.DECRYPTION_FULL, "item")
+            elif rejection is None and gas and available_gas <= 0:
+                rejection = Rejection(Reason.GAS_FULL, "item")
+            rejection = rejection or system_state.admit_and_charge(system, bundle, self._header.height, fee, parameters)
+            self._admissions.append(rejection or _Admitted(bundle, fee))
+            if rejection is None:
+                room, available_gas = room - 1, available_gas - gas
+
+    def _verify(self, admitted: _Admitted) -> Ciphertext | None:
+        bundle = admitted.bundle
+        for entry in bundle.legs[0].entries:
+            if self._allocation is not None and entry.startswith(self._allocation.recipients.digest):
+                label = compute_label(bundle, get_declared_gas(bundle))
+                return Ciphertext.verify(entry, label, self._allocation.recipients)
+        admitted.outcome = WRONG_RECIPIENTS
+        return None
+
+    def _add_plaintext(self, admitted: _Admitted, item: bytes) -> None:
+        checked = check_plaintext(item, admitted.bundle, self._genesis.item_rules, self._verifier)
+        if isinstance(checked, Rejection):
+            admitted.outcome = _make_plaintext_abort(checked.reason.value)
+        else:
+            admitted.plaintext_index = len(self.plaintexts)
+            self.plaintexts.append(checked)
