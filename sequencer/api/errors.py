@@ -157,3 +157,22 @@ def explain_unknown_id(oldest_height: int) -> str:
         f"this node has not seen this id or has pruned it (the oldest height kept is {oldest_height}); "
         "ask a node with a longer retention"
     )
+
+
+_PLAINTEXT_REMEDIES = {
+    "UNFUNDED": "Fund the payer for both fees, or the Ethereum sender for its gas and value",
+    "SEQUENCE_USED": "Use the sender's next nonce",
+    "SEQUENCE_GAP": "Wait until the sender's earlier transactions are final",
+    "EXPIRED": "Choose a later valid_until",
+}
+
+
+def explain_decryption_abort(reason: str) -> str:
+    """Explain the abort reason of an encrypted bundle, and name the remedy (H9)."""
+    code, _, detail = reason.partition(":")
+    if code == "WRONG_RECIPIENTS":
+        return "It was ordered by a committee for which it was not encrypted, and stays secret. Sign and send it again."
+    if code == "BAD_CIPHERTEXT":
+        return "Its ciphertext was invalid. Check the program that encrypted it, and sign and send it again."
+    remedy = _PLAINTEXT_REMEDIES.get(detail, "Correct the plaintext")
+    return f"The plaintext is now public but was not admitted ({detail}). {remedy}, and sign and send it again."

@@ -300,6 +300,8 @@ STATUS = Method("seq_status", NoParams, results.StatusResponse)
 """Returns the status of the node."""
 VALIDATORS = Method("seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,))
 """Returns the committee of an epoch, by default the current one. The next epoch's is known too."""
+GET_NEXT_COMMITTEE = Method("seq_getNextCommittee", NoParams, results.NextCommitteeResponse, (ErrorCode.NOT_FOUND,))
+"""Returns the next epoch's committee with a certified commitment that proves it and names the current one."""
 GET_EPOCH_CHANGES = Method("seq_getEpochChanges", EpochChangesParams, list[results.EpochChangeInfo])
 """Returns the proofs that consecutive epochs have ended, which light clients follow. An empty list marks the end."""
 BRIDGE_STATUS = Method("seq_bridgeStatus", NoParams, results.BridgeStatusResponse, (ErrorCode.UNSUPPORTED,))

@@ -533,6 +533,17 @@ class ValidatorsResponse(Struct, frozen=True):
     """One cycle of leaders as validator indices. The leader of view v is at position v modulo the length (E7)."""
 
 
+class NextCommitteeResponse(Struct, frozen=True):
+    """The next epoch's committee, with the proof that a client needs before it encrypts for it (H11)."""
+
+    epoch: U64
+    """The epoch that follows that of the commitment."""
+    validators: Hex
+    """The encoded validators, including their encryption keys."""
+    proof: Hex
+    """The encoded chain of the latest certified commitment, whose `next_validators_hash` covers `validators`."""
+
+
 class StakeInfo(Struct, frozen=True):
     """An account's stake in fee units, and the voting power of its validator."""
 

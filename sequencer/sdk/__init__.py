@@ -22,6 +22,8 @@ from sequencer.sdk.builder import (
     sign_bundle,
 )
 from sequencer.sdk.client import Client
+from sequencer.sdk.encryption import EncryptedItem
+from sequencer.sdk.errors import DecryptionError
 from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
@@ -32,6 +34,8 @@ __all__ = [
     "BundleBuilder",
     "Client",
     "Completion",
+    "DecryptionError",
+    "EncryptedItem",
     "Fate",
     "ForkError",
     "Registration",

@@ -9,7 +9,7 @@ unverified.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
@@ -60,11 +60,13 @@ from sequencer.light import (
     verify_trusted,
 )
 from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS
+from sequencer.light.committees import VerifiedCommittees
 from sequencer.light.receipts import get_transaction_hashes
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.encryption import EncryptedItem, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
-from sequencer.sdk.errors import DEADLINE, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.errors import DEADLINE, DecryptionError, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.accusation import Offence, make_consensus_offence
@@ -75,6 +77,7 @@ from sequencer.types.evidence import Equivocation, decode_evidence
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.types.item import SignedBundle
+from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.types.staking import Registration
 
@@ -121,6 +124,7 @@ class Client(RpcCaller):
         self._trust = trust
         self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
         self._channel_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
+        self._committees: VerifiedCommittees | None = None
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -159,6 +163,7 @@ class Client(RpcCaller):
             )
         is_expiring = chain_id is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
+        self._committees = None
         return genesis
 
     async def sync_epochs(self) -> TrustedEpoch | None:
@@ -360,39 +365,93 @@ class Client(RpcCaller):
         signers: Sequence[Account] = (),
         *,
         channel: int = 0,
-        no_wait: bool = False,
+        no_wait: bool | None = None,
+        encrypt: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
         """Build and sign a new transaction, then proceed like `send_and_wait`. `signers` sign in addition to the payer.
 
         Concurrent calls get consecutive sequence numbers and distinct ids. If another client takes the number, this
         raises instead of signing again, because a node that lied about it could make the payer pay twice.
+
+        `no_wait` defaults to `encrypt`, because a decrypted bundle that waits is public before it has run.
         """
-        if not 0 <= channel <= MAX_CHANNEL:
-            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
-        async with self._channel_locks.setdefault((payer.address, channel), anyio.Lock()):
-            account = await self.get_account(payer.address)
+        no_wait = encrypt if no_wait is None else no_wait
+
+        async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
             sequence = account.pending_sequences[channel]
             bundle = builder.build(payer, sequence, account.height, channel=channel, no_wait=no_wait)
-            submission = _Submission(self, sign_bundle(make_unique(bundle), [payer, *signers]), seconds)
+            signed = sign_bundle(make_unique(bundle), [payer, *signers])
+            return await self.encrypt(signed, payer) if encrypt else signed
+
+        return await self.transact_with(sign, payer.address, channel, seconds)
+
+    async def transact_with(
+        self,
+        sign: Callable[[AccountResponse], Awaitable[SignedBundle | EncryptedItem]],
+        payer: Address,
+        channel: int = 0,
+        seconds: float = DEFAULT_WAIT_SECONDS,
+    ) -> VerifiedReceipt:
+        """Like `transact`, but `sign` makes the transaction with the channel's pending sequence number."""
+        if not 0 <= channel <= MAX_CHANNEL:
+            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {channel}")
+        async with self._channel_locks.setdefault((payer, channel), anyio.Lock()):
+            item = await sign(account := await self.get_account(payer))
+            if isinstance(item, EncryptedItem):
+                item.check_funds(account.fee_balance)
+            submission = _Submission(self, item, seconds)
             await submission.start()
         return await submission.finish()
 
-    async def send_and_wait(self, signed: SignedBundle, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
+    async def get_committees(self) -> VerifiedCommittees:
+        """Return the verified committees to encrypt for. They are cached until their epoch can have ended (H11).
+
+        Raises:
+            VerificationError: No node proved them with a commitment that is at most `max_age_seconds` old.
+        """
+        if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
+            return self._committees
+        for _ in self.endpoints[1:]:
+            with suppress(VerificationError, DecodeError, UnreachableError, ResponseError):
+                self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
+                return self._committees
+            self.switch_endpoint()
+        self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
+        return self._committees
+
+    async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
+        """Encrypt a signed bundle without sending it. Raises like `get_committees` and `encrypt_item`."""
+        return encrypt_item(signed.item_bytes, signed.bundle, payer, self.genesis, await self.get_committees())
+
+    async def send_and_wait(
+        self,
+        signed: SignedBundle,
+        seconds: float = DEFAULT_WAIT_SECONDS,
+        *,
+        encrypt: bool = False,
+        payer: Account | None = None,
+    ) -> VerifiedReceipt:
         """Submit a transaction, wait until it is final, and return the verified receipt (COMMIT or ABORT).
 
         An overloaded node is retried with backoff. Once a node has taken the transaction, it is resent to the next one
         only on evidence of loss: the node fails, or the chain still advances without the transaction after
         `failover_seconds`. The sequence number prevents a second execution.
 
+        With `encrypt`, no node learns the transaction before its position is final. `payer` then signs the encrypted
+        bundle, whose id is the one in any exception until that has committed. The receipt is the plaintext's (H11).
+
         Raises:
+            DecryptionError: The encrypted bundle aborted.
             RejectedError: No node took the transaction during this call, according to their unproven reports. The
                 reason is `DEADLINE` if none had capacity in `seconds`.
             UnreachableError: No node accepted a connection.
             DroppedError: Every reachable node reports it as replaced, expired, inadmissible or evicted.
             NotFinalError: The transaction is not final after `seconds`, but a node may have it.
         """
-        submission = _Submission(self, signed, seconds)
+        if encrypt and payer is None:
+            raise LocalError("payer: pass the account of the bundle's payer, which must sign the encrypted bundle")
+        submission = _Submission(self, await self.encrypt(signed, payer) if encrypt and payer else signed, seconds)
         await submission.start()
         return await submission.finish()
 
@@ -409,6 +468,11 @@ class Client(RpcCaller):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
         raise _make_timeout(bundle_id, seconds)
+
+    async def wait_for_plaintext(self, item: EncryptedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
+        """Like `wait_for_final` for the plaintext of a submitted encrypted bundle. May raise `DecryptionError`."""
+        deadline = anyio.current_time() + seconds
+        return await _follow_plaintext(self, await self.wait_for_final(item.signed.id, seconds), item, deadline)
 
     async def get_bridge_status(self) -> BridgeStatusResponse:
         """Return the node's unverified report on deposits and checkpoints. The network must have an L1."""
@@ -532,14 +596,26 @@ def _make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
     return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final")
 
 
+async def _follow_plaintext(
+    client: Client, encrypted: VerifiedReceipt, item: EncryptedItem, deadline: float
+) -> VerifiedReceipt:
+    """Return the plaintext's receipt. Its id can confirm a guess, so it needs proof that the order is final first."""
+    if encrypted.status is not Status.COMMIT:
+        raise DecryptionError(encrypted)
+    with anyio.CancelScope(deadline=deadline):
+        return await client.wait_for_final(item.plaintext.id, math.inf)
+    raise NotFinalError(item.plaintext.id, "was decrypted and admitted, but its outcome is not proven yet")
+
+
 class _Submission:
     """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
 
-    def __init__(self, client: Client, signed: SignedBundle, seconds: float) -> None:
+    def __init__(self, client: Client, item: SignedBundle | EncryptedItem, seconds: float) -> None:
         self.is_exposed = False
         """Whether a node may have the transaction. A rejection then proves nothing, as that copy can still commit."""
         self._client = client
-        self._signed = signed
+        self._item = item
+        self._signed = item.signed if isinstance(item, EncryptedItem) else item
         self._seconds = seconds
         self._deadline = anyio.current_time() + seconds
         self._endpoint = client.endpoint
@@ -558,6 +634,12 @@ class _Submission:
 
     async def finish(self) -> VerifiedReceipt:
         """Wait for the receipt, and resend the transaction whenever it is lost."""
+        receipt = await self._wait()
+        if isinstance(self._item, EncryptedItem):
+            return await _follow_plaintext(self._client, receipt, self._item, self._deadline)
+        return receipt
+
+    async def _wait(self) -> VerifiedReceipt:
         with anyio.CancelScope(deadline=self._deadline):
             await anyio.lowlevel.checkpoint()
             while (receipt := await self.wait_unless_lost()) is None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, explain_decryption_abort
 from sequencer.api.results import DROPPED_STATUSES
 from sequencer.errors import SequencerError
+from sequencer.light.receipts import VerifiedReceipt
 from sequencer.types.primitives import Digest
 
 DEADLINE = "DEADLINE"
@@ -76,3 +77,13 @@ class DroppedError(NotFinalError):
     def __init__(self, bundle_id: Digest, status: str, detail: str | None) -> None:
         super().__init__(bundle_id, DROPPED_STATUSES[status] + (f" ({detail})" if detail else ""))
         self.reason = status
+
+
+class DecryptionError(ClientError):
+    """An encrypted bundle has provably aborted, so its plaintext had no effect. It has paid its fee (H9)."""
+
+    def __init__(self, receipt: VerifiedReceipt) -> None:
+        subject = f"encrypted bundle 0x{receipt.bundle_id.hex()}"
+        super().__init__(f"{subject} aborted with {receipt.reason}. {explain_decryption_abort(receipt.reason)}")
+        self.receipt = receipt
+        self.reason = receipt.reason

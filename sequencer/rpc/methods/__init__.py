@@ -26,6 +26,7 @@ _BINDINGS = (
     Handler(methods.STATUS, network.get_status),
     Handler(methods.BRIDGE_STATUS, bridge.get_bridge_status),
     Handler(methods.VALIDATORS, network.get_validators),
+    Handler(methods.GET_NEXT_COMMITTEE, proofs.get_next_committee),
     Handler(methods.GET_EPOCH_CHANGES, network.get_epoch_changes),
     Handler(methods.GET_STAKES, staking.get_stakes),
     Handler(methods.GET_SLASHINGS, staking.get_slashings),

@@ -1,4 +1,4 @@
-"""The handler of `seq_getProof`, which builds proof files that can be verified offline.
+"""The handlers of `seq_getProof` and `seq_getNextCommittee`, which build proofs that can be verified offline.
 
 Validators do not sign the commitment (the Merkle roots) of every block. A proof about a block therefore includes the
 hash-linked commitments from that block to the next certified one, and that commitment's certificate. A verdict proof is
@@ -14,8 +14,9 @@ import trio
 from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
-from sequencer.api.results import ProofResponse
+from sequencer.api.results import NextCommitteeResponse, ProofResponse
 from sequencer.api.transactions import read_rollup
+from sequencer.codec import encode
 from sequencer.execution.proofs import (
     build_inclusion_proof,
     build_list_proof,
@@ -29,7 +30,7 @@ from sequencer.rpc.methods.claims import prove_solvency
 from sequencer.state.state_proof import KeyProof
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.types.bundle import MAX_DECIDE_WITHIN
-from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import ItemKind, decode_certificate_item
 from sequencer.types.leaves import get_envelope_kind
@@ -78,6 +79,15 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
             return await prove_solvency(call, params)
         case methods.VerdictProofParams():
             return await _prove_verdict(call, read_rollup(params.rollup, genesis), params.id)
+
+
+async def get_next_committee(call: CallContext, params: methods.NoParams) -> NextCommitteeResponse:
+    """Return the committee that the latest certified commitment names as the next one."""
+    block, later, certificate = await _get_certified_block(call, await _choose_height(call, None))
+    commitment = (block.commitment, *later)[-1]
+    committee = await call.backend.get_committee(commitment.epoch + 1)
+    chain = CertifiedChain((commitment,), certificate)
+    return NextCommitteeResponse(committee.epoch, encode(committee.validators), encode(chain))
 
 
 async def _prove_value(call: CallContext, height: Height, key_proof: bytes) -> ProofResponse:

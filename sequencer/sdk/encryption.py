@@ -1,0 +1,100 @@
+"""Encryption of a signed item for verified committees. Nothing in this module sends the item anywhere (H11)."""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.codec import decode
+from sequencer.crypto.signatures import verify_ed25519
+from sequencer.errors import LocalError
+from sequencer.light.client import LightClient
+from sequencer.light.committees import VerifiedCommittees, verify_committees
+from sequencer.sdk.builder import Account, sign_bundle
+from sequencer.sdk.epoch_sync import get_time_ms, verify_with_sync
+from sequencer.sdk.errors import RejectedError
+from sequencer.sdk.transport import RpcCaller
+from sequencer.types import fees
+from sequencer.types.bundle import Bundle, BundleHeader
+from sequencer.types.commitment import CertifiedChain
+from sequencer.types.committee import Validators
+from sequencer.types.encrypted_bundle import make_encrypted_bundle
+from sequencer.types.genesis import Genesis
+from sequencer.types.item import ClientItem, SignedBundle, check_plaintext
+from sequencer.types.outcome import Reason, Rejection
+from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_ITEM_GAS
+from sequencer.types.share_allocation import allocate_shares
+
+MIN_DECLARED_GAS = 1 << 17
+"""Transfers of ether and of tokens, and most single swaps, all declare this much."""
+
+
+@dataclass(frozen=True, slots=True)
+class EncryptedItem:
+    """An encrypted bundle together with its plaintext. Only `signed` may be sent to a node."""
+
+    signed: SignedBundle
+    plaintext: ClientItem
+    fee: int
+    """The sum of both fees, without those for new state and held keys. Ethereum transactions pay for gas instead."""
+
+    def check_funds(self, fee_balance: int) -> None:
+        """Raise `RejectedError` unless the balance covers both fees. A node could check only the first."""
+        if fee_balance < self.fee:
+            message = (
+                f"the payer has a fee balance of {fee_balance} but needs {self.fee} for the encrypted bundle and its "
+                "plaintext; fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`"
+            )
+            raise RejectedError(ErrorCode.REJECTED, message, {"reason": Reason.UNFUNDED.value, "path": "$.payer"})
+
+
+async def fetch_committees(light: LightClient, node: RpcCaller, max_age_seconds: float) -> VerifiedCommittees:
+    """Ask a node for the current and the next committee. Raises like `verify_committees`."""
+    response = await node.request(methods.GET_NEXT_COMMITTEE, methods.NoParams())
+    chain = decode(response.proof, CertifiedChain, "proof")
+    validators: Validators = decode(response.validators, Validators, "validators")
+    return await verify_with_sync(
+        light, node, lambda: verify_committees(chain, validators, light, get_time_ms(), max_age_seconds)
+    )
+
+
+def round_gas(gas: int) -> int:
+    """Return the gas to declare in public: the next power of two, within the limits."""
+    return gas and min(MAX_ITEM_GAS, max(MIN_DECLARED_GAS, 1 << (gas - 1).bit_length()))
+
+
+def encrypt_item(
+    item: bytes,
+    header: Bundle | BundleHeader,
+    payer: Account,
+    genesis: Genesis,
+    verified: VerifiedCommittees,
+    gas: int = 0,
+) -> EncryptedItem:
+    """Encrypt an item that is bound to `header` (H5). `gas` is the sum of its Ethereum transactions' limits.
+
+    Raises:
+        LocalError: The item is invalid or too large, `payer` is not that of the header, or a validator has no key.
+    """
+    recipients = []
+    for committee in verified.committees:
+        if (allocation := allocate_shares(committee)) is None:
+            problem = f"a validator of epoch {committee.epoch} has no encryption key"
+            raise LocalError(f"encrypt: {problem}, so this network accepts only plain bundles", check="encrypt.keys")
+        recipients.append(allocation.recipients)
+    bundle = make_encrypted_bundle(item, header, recipients, secrets.token_bytes(32), round_gas(gas))
+    # The network would charge for the encrypted bundle before it could find these faults.
+    plaintext = check_plaintext(item, bundle, genesis.item_rules, verify_ed25519)
+    if isinstance(plaintext, Rejection):
+        message = f"encrypt: {plaintext.reason.value} at {plaintext.path}: {plaintext.detail}"
+        raise LocalError(message, check="encrypt.plaintext")
+    signed = sign_bundle(bundle, [payer])
+    if len(signed.item_bytes) > MAX_ITEM_BYTES:
+        problem = f"{len(item)} bytes become {len(signed.item_bytes)}, but at most {MAX_ITEM_BYTES} are allowed"
+        raise LocalError(f"encrypt: {problem}; split the bundle", check="encrypt.size")
+    fee = fees.compute_fee(bundle, genesis.parameters)
+    if isinstance(plaintext, SignedBundle):
+        fee += fees.compute_max_fee(plaintext.bundle, genesis.parameters)
+    return EncryptedItem(signed, plaintext, fee)
