@@ -66,7 +66,15 @@ from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
 from sequencer.sdk.encryption import EncryptedItem, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
-from sequencer.sdk.errors import DEADLINE, DecryptionError, DroppedError, NotFinalError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.errors import (
+    DEADLINE,
+    DecryptionError,
+    DroppedError,
+    NotFinalError,
+    RejectedError,
+    ResponseError,
+    UnreachableError,
+)
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.accusation import Offence, make_consensus_offence

@@ -44,6 +44,7 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.primitives import StateValue
 from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.types.vote import VoteKind
+from tests.support.encryption import get_decryption_key
 
 GENESIS_TIME_MS = 1_760_000_000_000
 BLOCK_INTERVAL_MS = 200
@@ -173,9 +174,11 @@ class InMemoryBackend:
         items, self.pending = self.pending, []
         self.engine.begin(header, items)
         while not self.engine.step(256):
-            pass
+            if (shares := self.engine.decryption_round) is not None and not shares.is_complete:
+                for index in range(len(self._genesis.validators)):
+                    shares.release(index, get_decryption_key(index))
         block = self.engine.finish()
-        self.items.append(tuple(item for item, _ in items))
+        self.items.append((*block.plaintexts, *(item for item, _ in items)))
         self.records.append(BlockRecord(block, None))
         if is_certified:
             self.certify(header.height)

@@ -1,0 +1,189 @@
+"""Tests of what a client that encrypts reveals to a node, which may be Byzantine (H11)."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Any
+
+import pytest
+import trio
+from msgspec import structs
+
+from sequencer.api.encoding import to_json
+from sequencer.crypto.pvss import derive_public_key
+from sequencer.errors import LocalError, VerificationError
+from sequencer.sdk import Account, BundleBuilder, Client, DecryptionError, operation, sign_bundle
+from sequencer.sdk.encryption import round_gas
+from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.errors import NotFinalError, RejectedError
+from sequencer.sdk.transport import Endpoint, Params
+from sequencer.types import fees
+from sequencer.types.committee import Committee, make_committee
+from sequencer.types.item import SignedBundle
+from sequencer.types.outcome import Status
+from sequencer.types.parameters import MAX_ITEM_GAS
+from tests.integration.rpc.conftest import RunningServer, serve
+from tests.integration.sdk.test_client import build_swap, producing_blocks
+from tests.support.encryption import add_encryption_keys
+from tests.support.rpc_backend import InMemoryBackend, make_genesis
+
+ALICE, BOB = Account(sha256(b"alice").digest()), Account(sha256(b"bob").digest())
+Requests = list[tuple[str, str]]
+
+
+class KeySubstitutingNode(InMemoryBackend):
+    async def get_committee(self, epoch: int | None) -> Committee:
+        key, committee = derive_public_key(b"\7" * 32), await super().get_committee(epoch)
+        validators = tuple(structs.replace(each, encryption_key=key) for each in committee.validators)
+        return make_committee(self.genesis.chain_id, committee.epoch, validators)
+
+
+async def start(nursery: trio.Nursery, kind: type[InMemoryBackend] = InMemoryBackend, age_ms: int = 0) -> RunningServer:
+    node = kind(structs.replace(add_encryption_keys(make_genesis()), time_ms=get_time_ms() - age_ms))
+    node.advance()
+    return await serve(nursery, node)
+
+
+def record_requests(monkeypatch: pytest.MonkeyPatch) -> Requests:
+    """Record the method and the parameters of every request that any client makes."""
+    recorded: Requests = []
+    call = Endpoint.call
+
+    async def record(self: Endpoint, method: str, parameters: Params, path: str = "") -> Any:
+        recorded.append((method, str(to_json(parameters))))
+        return await call(self, method, parameters, path)
+
+    monkeypatch.setattr(Endpoint, "call", record)
+    return recorded
+
+
+def make_payment(client: Client, amount: int = 1) -> BundleBuilder:
+    return BundleBuilder(client.genesis).add_leg("alpha", ALICE, [operation("transfer", "gold", BOB.address, amount)])
+
+
+async def test_cosigned_bundle_gets_the_receipt_of_its_plaintext_and_pays_both_fees(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    node, swap = server.node, build_swap(server.node, 1)
+    before = node.engine.get_fee_balance(ALICE.address)
+    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+        quoted = (await client.encrypt(swap, ALICE)).fee
+        receipt = await client.send_and_wait(swap, encrypt=True, payer=ALICE)
+        assert (receipt.bundle_id, receipt.status, receipt.index) == (swap.id, Status.COMMIT, 0)
+        assert before - node.engine.get_fee_balance(ALICE.address) == quoted
+        overdraft = await client.transact(make_payment(client, 10**6), ALICE, encrypt=True)
+        assert (overdraft.status, overdraft.reason[:8]) == (Status.ABORT, "NO:alpha")
+
+
+async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certified(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = await start(nursery)
+    node, swap, requests = server.node, build_swap(server.node, 1), record_requests(monkeypatch)
+    secrets = [each.hex() for each in (swap.id, BOB.address, b"silver", *swap.signatures)]
+    async with Client(server.url, node.genesis, failover_seconds=0.1) as client, trio.open_nursery() as tasks:
+        tasks.start_soon(lambda: client.send_and_wait(swap, encrypt=True, payer=ALICE))
+        while not node.pending:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+        node.advance(is_certified=False)  # The node now reports a commit, but cannot prove it.
+        seen = len(requests)
+        while len(requests) < seen + 5:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+        allowed = {"seq_getNextCommittee", "seq_sendTransaction", "seq_getTransactionReceipt", "seq_status"}
+        assert {method for method, _ in requests} <= allowed
+        assert not [secret for secret in secrets if secret in str(requests)]
+        node.advance()
+    assert swap.id.hex() in requests[-1][1]
+
+
+async def test_committees_are_cached_until_their_epoch_can_have_ended(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server, requests = await start(nursery), record_requests(monkeypatch)
+    async with Client(server.url, server.node.genesis) as client:
+        verified = await client.get_committees()
+        assert [each.epoch for each in verified.committees] == [0, 1]
+        assert await client.get_committees() is verified
+        assert len(requests) == 1
+        end_ms = client.genesis.time_ms + client.genesis.parameters.epoch_ms
+        monkeypatch.setattr("sequencer.sdk.client.get_time_ms", lambda: end_ms)
+        await client.get_committees()
+        assert len(requests) == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "age_ms", "ended_epochs", "check"),
+    [
+        (KeySubstitutingNode, 0, 0, "committees.next"),
+        (InMemoryBackend, 600_000, 0, "committees.age"),
+        (InMemoryBackend, 0, 2, "committees.epoch"),
+    ],
+)
+async def test_node_that_offers_its_own_keys_or_a_former_committee_gets_no_ciphertext(
+    nursery: trio.Nursery, kind: type[InMemoryBackend], age_ms: int, ended_epochs: int, check: str
+) -> None:
+    server = await start(nursery, kind, age_ms)
+    async with Client(server.url, server.node.genesis) as client:
+        client.light.archive.end = ended_epochs  # type: ignore[misc]
+        with pytest.raises(VerificationError) as raised:
+            await client.transact(make_payment(client), ALICE, encrypt=True)
+    assert (raised.value.check, server.node.submissions) == (check, 0)
+
+
+async def test_client_takes_the_committees_from_the_next_node_after_a_substitution(nursery: trio.Nursery) -> None:
+    honest = await start(nursery)
+    faulty = await serve(nursery, KeySubstitutingNode(honest.node.genesis))
+    faulty.node.advance()
+    async with Client([faulty.url, honest.url], honest.node.genesis) as client:
+        assert (await client.get_committees()).committees[1] == client.genesis.get_committee(1)
+
+
+async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encrypted_bundle(
+    nursery: trio.Nursery,
+) -> None:
+    server = await start(nursery)
+    async with Client(server.url, server.node.genesis) as client:
+        with pytest.raises(NotFinalError) as raised:
+            await client.transact(make_payment(client), ALICE, encrypt=True, seconds=0.2)
+        while not server.node.pending:  # noqa: ASYNC110
+            await trio.sleep(0.01)
+        plaintext, encrypted = server.node.advance().block.results
+        assert raised.value.bundle_id == encrypted.item_id
+        bundle = (await server.node.get_bundle_trace(plaintext.item_id)).bundle
+        assert bundle is not None
+        assert bundle.no_wait
+
+
+async def test_balance_that_covers_only_one_fee_is_refused_early_or_explained(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    node, carol = server.node, Account(bytes(32))
+    builder = BundleBuilder(node.genesis).add_leg("gamma", carol, [operation("set", "kv/a", b"1")])
+    signed = sign_bundle(builder.build(carol, 0, 0), [carol])
+    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+        encrypted = await client.encrypt(signed, carol)
+        await client.pay(ALICE, carol.address, fees.compute_fee(encrypted.signed.bundle, node.genesis.parameters) + 99)
+        with pytest.raises(RejectedError, match="for the encrypted bundle and its plaintext"):
+            await client.transact(builder, carol, encrypt=True)
+        with pytest.raises(DecryptionError, match="Fund the payer for both fees") as raised:
+            await client.send_and_wait(signed, encrypt=True, payer=carol)
+    assert raised.value.reason == "BAD_PLAINTEXT:UNFUNDED"
+
+
+async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    swap = build_swap(server.node, 1)
+    async with Client(server.url, server.node.genesis) as client:
+        large = BundleBuilder(client.genesis).add_leg("gamma", ALICE, [operation("set", "kv/a", bytes(1_000))] * 40)
+        with pytest.raises(LocalError, match="split the bundle"):
+            await client.transact(large, ALICE, encrypt=True)
+        with pytest.raises(LocalError, match="must not address the system"):
+            await client.transact(BundleBuilder(client.genesis).add_payment(ALICE, BOB.address, 1), ALICE, encrypt=True)
+        with pytest.raises(LocalError, match="BAD_SIGNATURE"):
+            await client.encrypt(SignedBundle(swap.bundle, swap.signatures[::-1]), ALICE)
+        with pytest.raises(LocalError, match="payer: pass the account"):
+            await client.send_and_wait(swap, encrypt=True)
+    assert server.node.submissions == 0
+
+
+def test_declared_gas_is_a_power_of_two_within_the_limits() -> None:
+    limits = (0, 21_000, 1 << 17, (1 << 17) + 1, 5_000_000)
+    assert list(map(round_gas, limits)) == [0, 1 << 17, 1 << 17, 1 << 18, MAX_ITEM_GAS]
