@@ -1,7 +1,8 @@
 """Filter and rate-limit a validator's messages by type, before they are decoded.
 
-The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, excess HELLOs and requests
-from a peer that has exhausted its byte budget. A dropped message costs no decoding, signature check or disk read.
+The message router keeps one `PeerLimiter` per connection. It drops unsolicited responses, excess HELLOs and
+decryption shares, and requests from a peer that has exhausted its byte budget. A dropped message costs no decoding,
+signature check or disk read.
 
 HELLO is the first message on a connection, and is sent again in each epoch.
 """
@@ -14,6 +15,7 @@ from p2p.rate_limit import TokenBucket
 from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
+    DecryptionShares,
     EpochChanges,
     GetBatches,
     GetBlockHeaders,
@@ -47,6 +49,9 @@ REQUEST_COST_BYTES: dict[type, int] = {
 HELLOS_PER_SECOND = 4
 HELLO_BURST = 8
 """A peer sends at most two HELLOs per epoch, so these limits suit epochs of half a second or more (E6)."""
+SHARE_MESSAGES_PER_SECOND = 256
+SHARE_MESSAGE_BURST = 1_024
+"""A peer sends one message per block. Block sync replaces any that are dropped (H10)."""
 MAX_OUTSTANDING_REQUESTS = 256
 """The most responses of one type that are expected from a peer at a time."""
 
@@ -69,7 +74,11 @@ class PeerLimiter:
         self._headers, self._bulk = _make_bucket(share * HEADERS_SHARE), _make_bucket(share)
         self._counters = counters
         self._outstanding: Counter[type] = Counter()
-        self._hellos = TokenBucket(HELLOS_PER_SECOND, HELLO_BURST)
+        self._rates: dict[type | None, tuple[TokenBucket, str]] = {
+            Hello: (TokenBucket(HELLOS_PER_SECOND, HELLO_BURST), "hellos_repeated"),
+            DecryptionShares: (TokenBucket(SHARE_MESSAGES_PER_SECOND, SHARE_MESSAGE_BURST), "shares_over_budget"),
+        }
+        """The types that are limited by count, each with the name of the counter for its dropped messages."""
 
     def on_sent(self, message: PeerMessage, size: int, now: float) -> None:
         """Record an outgoing message: expect a response to a request, or charge the peer for a response."""
@@ -81,12 +90,13 @@ class PeerLimiter:
 
     def admit(self, kind: type | None, now: float) -> bool:
         """Return whether an incoming message of type `kind` should be decoded, and charge for it if it is a request."""
-        if kind is Hello:
+        if kind in self._rates:
             # This is not a violation. A peer that was suspended sends one HELLO for each reconnection that it missed.
-            if self._hellos.get_delay(now) > 0:
-                self._counters["hellos_repeated"] += 1
+            bucket, counter = self._rates[kind]
+            if bucket.get_delay(now) > 0:
+                self._counters[counter] += 1
                 return False
-            self._hellos.charge(1, now)
+            bucket.charge(1, now)
         elif kind is not None and kind in _RESPONSE_TYPES.values():
             if not self._outstanding[kind]:
                 self._counters["responses_unsolicited"] += 1

@@ -44,6 +44,7 @@ from sequencer.replica.epoch_end import EpochEnd
 from sequencer.replica.item_checks import ItemChecks
 from sequencer.replica.pipeline import ExecutionPipeline, classify_items
 from sequencer.replica.recovery import find_own_tip, recover, select_epochs
+from sequencer.replica.share_exchange import ShareExchange
 from sequencer.replica.snapshot_installer import SnapshotInstaller
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
 from sequencer.sync.block_sync import BlockSync
@@ -113,6 +114,9 @@ class Components:
         self._redirected_fetches = 0
         self.index, self._keys = config.find_member(self.committee)
         head = self.engine.header.get_base(self.committee.size) if is_next_epoch else self.engine.header
+        # An observer keeps this key. Shares depend only on the finalized block, so they cannot conflict (H7).
+        decryption_key = None if self._keys is None else self._keys.decryption_key
+        self.shares = ShareExchange(self.committee, self.index, decryption_key, head.height)
         self._create_epoch_components(recovery, head, previous)
         evidence = recovery.evidence if previous is None else previous.evidence.held
         self.evidence: EvidencePool = EvidencePool(
@@ -133,7 +137,7 @@ class Components:
             self._reuse_long_lived(previous)
         self._bind_long_lived()
         self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
-        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks, head)
+        self.pipeline = ExecutionPipeline(self.engine, self.delivery, self.checks, head, config.verifier)
         self._start_rollback_detection(previous)
 
     def _restore_execution(self, recovery: RecoveredState, restored: ExecutionEngine | None) -> None:
@@ -467,7 +471,7 @@ class Components:
     def _compute_need(self) -> SnapshotNeed:
         retain_heights = self.config.retain_heights
         knows_heights = self.state_sync.has_requested or self.index is not None  # A member's peers send it HELLOs.
-        return self.block_sync.get_snapshot_need(self.pipeline.delivered.height, retain_heights, knows_heights)
+        return self.block_sync.get_snapshot_need(self.pipeline.supplied_height, retain_heights, knows_heights)
 
     @property
     def sync_state(self) -> str | None:

@@ -13,11 +13,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from msgspec import structs
+
+from sequencer.crypto.signatures import Verifier
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.lanes.spam import ItemClass
 from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.block_layout import BlockLayout
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import (
     INVALID_ITEM_KIND,
@@ -30,7 +34,7 @@ from sequencer.types.item import (
 )
 from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import ItemResult, Reason, Status
-from sequencer.types.primitives import Digest, Instant, Nonce, ValidatorIndex
+from sequencer.types.primitives import Digest, Height, Instant, Nonce, ValidatorIndex
 
 _UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, ItemKind.EVM_BUNDLE, SYSTEM_ITEM_KIND)
 _DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value, Reason.RESERVE.value)
@@ -46,19 +50,8 @@ def classify_items(
     """
     lanes = [lane for lane, count in batches for _ in range(count)]
     kinds = [get_envelope_kind(leaf) for leaf in executed.namespaces[0].leaves] if executed.results else []
-    entries = _find_inbox_entries(executed, len(lanes))
-    results = (*executed.results[: entries.start], *executed.results[entries.stop :])
+    results = BlockLayout.find(executed, len(lanes)).select_batched(executed.results)
     return [(lane, _classify(result, kinds[result.index])) for lane, result in zip(lanes, results, strict=True)]
-
-
-def _find_inbox_entries(executed: ExecutedBlock, batched_count: int) -> range:
-    """Return the indices of the block's items that come from its INBOX item and not from a batch (B4)."""
-    count = len(executed.results) - batched_count
-    for result in executed.results if count else ():
-        kind = get_envelope_kind(executed.namespaces[0].leaves[result.index])
-        if kind == ItemKind.INBOX and result.status is Status.COMMIT:
-            return range(result.index + 1, result.index + 1 + count)
-    return range(0)
 
 
 def _classify(result: ItemResult, kind: int) -> ItemClass:
@@ -70,7 +63,10 @@ def _classify(result: ItemResult, kind: int) -> ItemClass:
 
 
 def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[Nonce, Digest]:
-    """Map each sequence number that the block consumed to the id of the bundle that consumed it (A6)."""
+    """Map each sequence number that the block consumed to the id of the bundle that consumed it (A6).
+
+    An encrypted bundle shares its number with its plaintext. It comes later in the block, so it is the one named.
+    """
     return {
         nonce: result.item_id
         for checked, result in zip(items, executed.results, strict=True)
@@ -105,22 +101,32 @@ class FinishedBlock:
     block: FinalizedBlock
     checked: tuple[CheckedBatch, ...]
     executed: ExecutedBlock
+    plaintexts: Sequence[ClientItem] = ()
 
     def list_items(self) -> list[CheckedItem]:
-        """Return the item for each result, including the inbox entries."""
-        items = [checked for batch in self.checked for _, checked in batch]
-        if entries := _find_inbox_entries(self.executed, len(items)):
-            segment = items[entries.start - 1]
-            assert isinstance(segment, CertifiedSegment)
-            items[entries.start : entries.start] = [checked for _, checked in segment.items]
-        return items
+        """Return the item for each result, including the plaintexts and the inbox entries."""
+        batched = [checked for batch in self.checked for _, checked in batch]
+        return BlockLayout.find(self.executed, len(batched)).arrange(self.plaintexts, batched, _list_entries)
+
+
+def _list_entries(segment: CheckedItem) -> list[CheckedItem]:
+    assert isinstance(segment, CertifiedSegment)
+    return [checked for _, checked in segment.items]
 
 
 class ExecutionPipeline:
     """Feeds blocks from the delivery queue to the execution engine."""
 
-    def __init__(self, engine: ExecutionEngine, delivery: DeliveryQueue, checks: ItemChecks, head: BlockHeader) -> None:
-        """`head` is the parent of the next block."""
+    def __init__(
+        self,
+        engine: ExecutionEngine,
+        delivery: DeliveryQueue,
+        checks: ItemChecks,
+        head: BlockHeader,
+        verifier: Verifier,
+    ) -> None:
+        """`head` is the parent of the next block. `verifier` checks the signatures of decrypted bundles."""
+        self._verifier = verifier
         self._engine = engine
         self._delivery = delivery
         self._checks = checks
@@ -138,6 +144,17 @@ class ExecutionPipeline:
         """The number of finalized blocks that have not been executed."""
         return self._delivery.lag + (self._block is not None)
 
+    @property
+    def lacks_shares(self) -> bool:
+        """Whether the delivered block is paused until more decryption shares arrive (H7)."""
+        pending = self._engine.decryption_round
+        return pending is not None and not pending.is_complete
+
+    @property
+    def supplied_height(self) -> Height:
+        """The height up to which execution needs nothing more from peers. Sync continues from there."""
+        return self.delivered.height - self.lacks_shares
+
     def advance(self, sources: Sequence[ValidatorIndex], now: Instant) -> Iterator[FinishedBlock]:
         """Execute one slice, fetching missing batches from the peers in `sources`.
 
@@ -152,7 +169,7 @@ class ExecutionPipeline:
                 break
             budget -= self._work
             if not self._engine.step(MAX_WORK_PER_SLICE):
-                self.has_more = True
+                self.has_more = not self.lacks_shares
                 break
             finished += 1
             yield self._finish()
@@ -172,7 +189,7 @@ class ExecutionPipeline:
             return False
         self._checked = ready
         self._work = sum(get_work(item) for batch in ready for _, item in batch)
-        self._engine.begin(self._block.header, [item for batch in ready for item in batch])
+        self._engine.begin(self._block.header, [item for batch in ready for item in batch], self._verifier)
         return True
 
     def _finish(self) -> FinishedBlock:
@@ -180,4 +197,7 @@ class ExecutionPipeline:
         block, self._block = self._block, None
         for batch in block.batches:
             self._checks.release(batch.digest)
-        return FinishedBlock(block, self._checked, self._engine.finish())
+        if (decryption := self._engine.decryption_round) is not None:
+            block = structs.replace(block, shares=decryption.shares)
+        plaintexts = self._engine.plaintexts
+        return FinishedBlock(block, self._checked, self._engine.finish(), plaintexts)

@@ -50,6 +50,7 @@ from sequencer.types.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
+    DecryptionShares,
     EpochChanges,
     EvidenceMessage,
     GetBatches,
@@ -434,6 +435,8 @@ class Replica:
                 self._components.l1_certifier.on_vote(peer, message)
             case SegmentVote():
                 return self._components.inbox.on_vote(peer, message)
+            case DecryptionShares():
+                return self._components.shares.on_shares(peer, message, now)
             case SignedDigest():
                 components = self._components
                 found = components.evidence.on_signed_digest(peer, message, components.find_conflicts(message))
@@ -475,6 +478,7 @@ class Replica:
             proposal = self._consensus.get_own_proposal()
             if proposal is not None:
                 effects.append(out.Send(peer, proposal))
+            self._components.shares.send_recent(peer)
             self._certifier.send_recent(index)
             self._components.l1_certifier.send_recent(index)
             self._components.inbox.send_recent(index)
@@ -511,8 +515,10 @@ class Replica:
         self._components.peers[peer] = hello
 
     def _on_sync_response(self, peer: ValidatorId, response: SyncResponse, now: Instant) -> None:
-        """Verify synced blocks and pass their batches to the lanes and their headers to consensus (R2)."""
-        blocks = self._block_sync.verify_response(peer, response, self._components.pipeline.delivered)
+        """Verify synced blocks and pass on their shares, batches and headers (R2, H10)."""
+        pipeline = self._components.pipeline
+        blocks = self._block_sync.verify_response(peer, response, pipeline.delivered, pipeline.lacks_shares)
+        self._components.shares.on_sync_response(peer, response, now)
         if response.commitment is not None and response.commitment.epoch == self._committee.epoch:
             self._certifier.on_certificate(response.commitment)
         if response.epoch_change is not None:

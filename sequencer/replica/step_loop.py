@@ -26,6 +26,7 @@ from sequencer.replica.pipeline import (
     map_consumed_sequences,
     sum_gas_used,
 )
+from sequencer.sync.block_sync import MIN_BLOCKED_MS
 from sequencer.sync.state_sync import SnapshotNeed
 from sequencer.types import effects as out
 from sequencer.types.item import ClientItem
@@ -41,7 +42,7 @@ class StepLoop:
         self._snapshot_need = SnapshotNeed.NONE
         self._missing_headers_since_ms: int | None = None
         self._blocked_since_ms: int | None = None
-        """The time since which finalized blocks have been waiting for missing headers or batches."""
+        """The time since which finalized blocks have been waiting for missing headers, batches or shares."""
         self._is_continuing = False
         """Whether execution is paused until the driver responds to a `Continue` effect."""
         self._inferred_height: Height = 0
@@ -55,6 +56,7 @@ class StepLoop:
         components, lag = self._components, self._advance(effects, now)
         components.mempool.on_certified(components.certifier.certified_height, now)
         effects.extend(components.checks.output.drain())
+        self._collect_shares(effects)
         self._poll_epoch_end(effects, now)
         self._poll_sync(effects, now)
         self._collect(components.lanes.output.effects, effects)
@@ -92,6 +94,12 @@ class StepLoop:
         if queue:
             effects.extend(self._components.address(queue.drain()))
 
+    def _collect_shares(self, effects: list[out.Effect]) -> None:
+        for effect in self._components.shares.effects.drain():
+            if isinstance(effect, out.BanPeer):
+                self._components.block_sync.on_faulty(effect.peer)
+            effects.append(effect)
+
     def _poll_epoch_end(self, effects: list[out.Effect], now: Instant) -> None:
         """Assemble, store and request proofs of epoch changes (E5, E6)."""
         components = self._components
@@ -125,13 +133,17 @@ class StepLoop:
         """Request a snapshot or finalized blocks if the node is behind (R2)."""
         self._update_peer_heights()
         self._update_blocked_since(now)
-        components, delivered = self._components, self._components.pipeline.delivered.height
+        components, delivered = self._components, self._components.pipeline.supplied_height
         components.update_trust(now)
         self._snapshot_need = components.snapshot_need
         effects.extend(components.state_sync.poll(delivered, self._snapshot_need, now))
         if self._may_sync_blocks:
             request = components.block_sync.poll(
-                delivered, self._blocked_since_ms, now, components.consensus.head.height
+                delivered,
+                self._blocked_since_ms,
+                now,
+                components.consensus.head.height,
+                components.pipeline.lacks_shares,
             )
             effects.extend(() if request is None else (request,))
 
@@ -141,7 +153,8 @@ class StepLoop:
         components = self._components
         if components.follower.is_before_trust:
             return False
-        return not (components.pipeline.delivered.is_closing or components.state_sync.is_busy(self._snapshot_need))
+        is_closed = components.pipeline.delivered.is_closing and not components.pipeline.lacks_shares
+        return not (is_closed or components.state_sync.is_busy(self._snapshot_need))
 
     def _update_peer_heights(self) -> None:
         """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
@@ -161,7 +174,7 @@ class StepLoop:
         components = self._components
         for fetched in components.state_sync.output.fetched.drain():
             # Installing rebuilds the components, which would clear an alarm (C2).
-            if fetched.manifest.height <= components.pipeline.delivered.height or components.alarm is not None:
+            if fetched.manifest.height <= components.pipeline.supplied_height or components.alarm is not None:
                 components.state_sync.on_unneeded(now)
                 continue
             try:
@@ -176,8 +189,16 @@ class StepLoop:
         elif self._missing_headers_since_ms is None:
             self._missing_headers_since_ms = now.mono_ms
         self._blocked_since_ms = get_earliest(
-            self._missing_headers_since_ms, self._components.delivery.blocked_since_ms
+            self._missing_headers_since_ms, self._components.delivery.blocked_since_ms, self._get_shares_missing_since()
         )
+
+    def _get_shares_missing_since(self) -> int | None:
+        """Return since when the next block has lacked shares. With no broadcast to expect, sync is due now (H10)."""
+        components, since_ms = self._components, self._components.shares.waiting_since_ms
+        if since_ms is None:
+            return None
+        is_certified = components.has_epoch_ended or components.certifier.certified_height > components.engine.height
+        return since_ms - MIN_BLOCKED_MS if components.index is None or is_certified else since_ms
 
     def get_sync_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which any kind of sync next needs polling."""
@@ -216,10 +237,18 @@ class StepLoop:
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
-        if pipeline.has_more:
+        if pipeline.has_more or (pipeline.lacks_shares and self._exchange_shares(effects, now)):
             self._is_continuing = True
             effects.append(out.Continue())
         return finished
+
+    def _exchange_shares(self, effects: list[out.Effect], now: Instant) -> bool:
+        """Begin the exchange for the paused block, and return whether the shares at hand already suffice (H7)."""
+        components, pending = self._components, self._components.engine.decryption_round
+        assert pending is not None
+        components.shares.on_round(pending, components.alarm is None, now)
+        self._collect_shares(effects)
+        return pending.is_complete
 
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
         """Persist and index an executed block, notify the components, and save a snapshot if one is due."""
@@ -227,6 +256,7 @@ class StepLoop:
         self._persist_claims(effects)
         effects.append(out.PersistBlock(done.block))
         effects.append(out.StoreExecution(done.executed))
+        self._components.shares.on_executed(done.block.header.height)
         self._components.certifier.on_executed(done.executed)
         self._components.relay.on_executed()
         self._components.update_inbox()

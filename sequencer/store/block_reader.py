@@ -39,9 +39,10 @@ from sequencer.store.segments import FrameLocation, SegmentReader, list_segments
 from sequencer.store.transaction_index import FIND_TRANSACTION, STAGES
 from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
+from sequencer.types.block_layout import list_block_items
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import insert_inbox_entries, is_inbox_item
+from sequencer.types.item import is_inbox_item
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import Digest, Height, RollupId
 
@@ -108,7 +109,7 @@ class BlockReader:
         readable = tuple(batch for batch in batches if batch is not None)
         if len(readable) < len(batches):
             return None
-        return FinalizedBlock(stored.header, stored.finalization, readable)
+        return FinalizedBlock(stored.header, stored.finalization, readable, stored.shares)
 
     def get_blocks(self, from_height: Height, count: int, max_bytes: int) -> tuple[FinalizedBlock, ...]:
         """Return consecutive blocks for a peer that is catching up (R2).
@@ -151,10 +152,10 @@ class BlockReader:
             yield block
 
     def list_items(self, block: FinalizedBlock) -> tuple[bytes, ...]:
-        """Return an executed block's items by index, including the entries of its INBOX item (B4)."""
+        """Return an executed block's items by index, including its plaintexts and inbox entries (B4, H8)."""
         items = tuple(item for batch in block.batches for item in decode_payload(batch.payload))
-        executed = self.get_executed(block.header.height) if any(map(is_inbox_item, items)) else None
-        return items if executed is None else insert_inbox_entries(items, executed.results)
+        executed = self.get_executed(block.header.height) if block.shares or any(map(is_inbox_item, items)) else None
+        return items if executed is None else list_block_items(executed, items)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
         """Return the result of executing the block at `height`."""

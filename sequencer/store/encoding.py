@@ -33,10 +33,11 @@ from sequencer.ethereum.block import EvmBlock
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
+from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK, ValidatorShares
 from sequencer.types.executed import Decision, ExecutedBlock, NamespaceList
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, OutcomeLeaf
-from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest, RollupId
 from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord
 from sequencer.types.vote import Certificate
@@ -188,11 +189,13 @@ class StoredBlock(WireStruct, frozen=True):
     header: BlockHeader
     finalization: Certificate | None
     batches: Annotated[tuple[Digest, ...], Meta(max_length=_MAX_BATCHES_PER_BLOCK)]
+    shares: Annotated[tuple[ValidatorShares, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
 
 
 def make_stored_block(block: FinalizedBlock, position: VoteLogPosition) -> StoredBlock:
     """Return the content of a BLOCK frame."""
-    return StoredBlock(position, block.header, block.finalization, tuple(batch.digest for batch in block.batches))
+    digests = tuple(batch.digest for batch in block.batches)
+    return StoredBlock(position, block.header, block.finalization, digests, block.shares)
 
 
 def decode_stored_block(body: bytes) -> StoredBlock:
@@ -212,6 +215,7 @@ def decode_commitment_certificate(body: bytes) -> CommitmentCertificate:
 
 _T = TypeVar("_T")
 _Array: TypeAlias = Annotated[tuple[_T, ...], Meta(max_length=CHUNK_LENGTH)]
+_Item: TypeAlias = Annotated[bytes, Meta(max_length=MAX_ITEM_BYTES)]
 _Leaf: TypeAlias = Annotated[bytes, Meta(max_length=2 * MAX_ITEM_BYTES)]
 
 
@@ -227,6 +231,7 @@ class _StoredExecution(WireStruct, frozen=True):
     exec_entries: _Array[ExecutionEntry]
     decisions: _Array[_Array[Decision]]
     evm_blocks: _Array[EvmBlock]
+    plaintexts: Annotated[tuple[_Item, ...], Meta(max_length=MAX_ENCRYPTED_PER_BLOCK)]
 
 
 def encode_executed_block(block: ExecutedBlock) -> bytes:
@@ -241,6 +246,7 @@ def encode_executed_block(block: ExecutedBlock) -> bytes:
         block.exec_entries,
         split_chunks(block.decisions),
         block.evm_blocks,
+        block.plaintexts,
     )
     return encode(stored)
 
@@ -258,6 +264,7 @@ def decode_executed_block(body: bytes) -> ExecutedBlock:
         stored.exec_entries,
         join_chunks(stored.decisions),
         stored.evm_blocks,
+        stored.plaintexts,
     )
 
 

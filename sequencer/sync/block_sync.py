@@ -6,7 +6,8 @@ The step loop calls `poll` for requests, and `Replica` passes responses to `veri
 
 A response is accepted or rejected as a whole. Its headers must extend the last block delivered to execution, and the
 last header must be proven final, by a finalization or by the proof of its epoch's end. It must contain either no
-batches or exactly those that the blocks order.
+batches or exactly those that the blocks order. Decryption shares can be verified only during execution, so
+`ShareExchange` takes them from the response. A node that lacks some requests their block again (H10).
 """
 
 from __future__ import annotations
@@ -62,6 +63,7 @@ class BlockSync:
         self._verifier = verifier
         self.rotation = rotation
         self._is_waiting = False
+        self._lacks_shares = False
         self._heights: dict[ValidatorId, Height] = {}
         self._highest: Height = 0
         """The greatest height ever reported, which avoids scanning all peers on each poll."""
@@ -127,15 +129,24 @@ class BlockSync:
         if self._pending is not None and self._pending.peer == peer:
             self._pending = None
 
-    def poll(self, delivered: Height, blocked_since_ms: int | None, now: Instant, finalized: Height = 0) -> Send | None:
+    def poll(
+        self,
+        delivered: Height,
+        blocked_since_ms: int | None,
+        now: Instant,
+        finalized: Height = 0,
+        lacks_shares: bool = False,
+    ) -> Send | None:
         """Return the next request if one is due.
 
         Args:
-            delivered: The height of the last block passed to execution.
+            delivered: The height of the last block passed to execution with all that it needs.
             blocked_since_ms: The time since which a finalized block has lacked data, if one does.
             now: The current time.
             finalized: The greatest height known to be final. A full node delivers it before requesting more.
+            lacks_shares: Whether the block after `delivered` waits for decryption shares.
         """
+        self._lacks_shares = lacks_shares
         if self._pending is not None and now.mono_ms < self._pending.until_ms:
             return None
         if self._pending is not None:
@@ -145,7 +156,7 @@ class BlockSync:
             return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
         self._pending = None
         has_backlog = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
-        if has_backlog and delivered != self._requested_at:
+        if has_backlog and not lacks_shares and delivered != self._requested_at:
             # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
             return self._request_from_next_peer(delivered, is_blocked, now)
         limit = max(delivered, finalized) + MIN_BEHIND_HEIGHTS
@@ -161,6 +172,8 @@ class BlockSync:
         if self._pending is not None:
             rotation.on_failure(self._pending.peer)  # The request timed out.
             self._pending = None
+        if self._lacks_shares and rotation.peer is not None:
+            rotation.on_failure(rotation.peer)  # It has omitted the shares.
         self._is_waiting = has_more and not is_blocked
         peer = None if self._is_waiting else rotation.choose(now, MIN_BLOCKED_MS // 4 if is_blocked else 0)
         return None if peer is None else self._make_request(peer, delivered, now)
@@ -176,9 +189,11 @@ class BlockSync:
         return None if blocked_since_ms is None else max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
 
     def verify_response(
-        self, peer: ValidatorId, response: SyncResponse, head: BlockHeader
+        self, peer: ValidatorId, response: SyncResponse, head: BlockHeader, lacks_shares: bool = False
     ) -> tuple[FinalizedBlock, ...]:
         """Return the verified blocks that extend `head`. An unsolicited or outdated response yields none.
+
+        `lacks_shares` tells that `head` itself is still needed, because it waits for decryption shares.
 
         Raises:
             PeerError: The response has a broken header chain, an invalid finalization or incorrect batches.
@@ -192,14 +207,14 @@ class BlockSync:
             self._pending = None
         self._source_height = response.newest
         blocks = tuple(block for block in response.blocks if block.header.height > head.height)
-        if head.is_closing:
+        if head.is_closing and (response.blocks or not lacks_shares):
             return ()  # Only the next epoch's committee can verify later blocks.
         if not blocks and is_late and response.blocks:
             return ()  # Another peer has already supplied these blocks.
         if not blocks:
             self._heights[peer] = min(self._heights.get(peer, 0), head.height)
-            if response.oldest > head.height + 1:
-                self._record_pruned(peer, head.height)
+            if response.oldest > (supplied := head.height - lacks_shares) + 1:
+                self._record_pruned(peer, supplied)
             if self.rotation is not None:
                 self.rotation.on_failure(peer)
             return ()
@@ -308,7 +323,7 @@ class BlockSync:
         return self._make_request(peer, delivered, now)
 
     def _make_request(self, peer: ValidatorId, delivered: Height, now: Instant) -> Send:
-        start = self.backward_sync.find_start(delivered)
+        start = delivered + 1 if self._lacks_shares else self.backward_sync.find_start(delivered)
         self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
         self._requested_at = delivered
         self.requests_sent += 1

@@ -7,8 +7,6 @@ requests are dropped. The node also uses the `make_*` functions to respond to fu
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.effects import LoadBatches, LoadBlocks, LoadEpochChanges, LoadSnapshot, LoadSnapshotChunk, Send
 from sequencer.types.epoch_change import EpochChange
@@ -17,6 +15,7 @@ from sequencer.types.peer_messages import (
     MAX_MESSAGE_BYTES,
     MAX_SYNC_BLOCKS,
     Batches,
+    BlockShares,
     EpochChanges,
     GetBatches,
     GetEpochChanges,
@@ -30,7 +29,7 @@ from sequencer.types.peer_messages import (
 from sequencer.types.primitives import Height, ValidatorId, ValidatorIndex
 
 MAX_RESPONSE_BYTES = MAX_MESSAGE_BYTES - (256 << 10)
-"""The size budget of a response, which leaves space for the envelope, a certificate and an epoch change."""
+"""The size budget of a response, which leaves space for the envelope, a certificate, an epoch change and shares."""
 
 # Upper bounds on encoded sizes, used to fill a response without encoding it.
 _BLOCK_OVERHEAD_BYTES = 1 << 10
@@ -40,6 +39,7 @@ _HEADER_BYTES = 128
 _TIP_BYTES = 48
 """Per validator in a block without a finalization."""
 _BATCH_OVERHEAD_BYTES = 512
+_SHARES_OVERHEAD_BYTES = 8
 
 
 class BlockServer:
@@ -126,16 +126,20 @@ def make_blocks_response(loaded: BlocksLoaded) -> SyncResponse:
     """Build a response with the longest prefix of blocks that fits and ends in a finalization.
 
     If there is no such prefix, send only the headers up to the first finalization. The peer then fetches the batches
-    separately.
+    separately. It gets the first block's decryption shares in any case, because this node may be unable to execute and
+    store the next block with a finalization until the peer has released its own shares for that block (H10).
     """
     change = loaded.epoch_change
     blocks = _drop_unproven(_limit_size(loaded.blocks[:MAX_SYNC_BLOCKS]), change) or _drop_unproven(
         _limit_size(_headers_only(loaded.blocks, change)), change
     )
+    first_shares = None
+    if loaded.blocks and loaded.blocks[0].shares and not (blocks and blocks[0].shares):
+        first_shares = BlockShares(loaded.blocks[0].header.height, loaded.blocks[0].shares)
     if not blocks:
-        return SyncResponse((), None, loaded.oldest, loaded.newest)
+        return SyncResponse((), None, loaded.oldest, loaded.newest, None, first_shares)
     change = change if blocks[-1].header.is_closing else None
-    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change)
+    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change, first_shares)
 
 
 def _is_proven(block: FinalizedBlock, change: EpochChange | None) -> bool:
@@ -150,6 +154,7 @@ def _limit_size(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...
         else:
             size += _BLOCK_OVERHEAD_BYTES + _VALIDATOR_OVERHEAD_BYTES * len(block.header.cut)
         size += sum(len(batch.payload) + _BATCH_OVERHEAD_BYTES for batch in block.batches)
+        size += sum(len(each.shares) + _SHARES_OVERHEAD_BYTES for each in block.shares)
         if size > MAX_RESPONSE_BYTES:
             break
         count += 1
@@ -164,9 +169,9 @@ def _drop_unproven(blocks: tuple[FinalizedBlock, ...], change: EpochChange | Non
 
 
 def _headers_only(blocks: tuple[FinalizedBlock, ...], change: EpochChange | None) -> tuple[FinalizedBlock, ...]:
-    """Return the blocks up to the first finalization, without their batches."""
+    """Return the blocks up to the first finalization, without their batches and shares."""
     count = next((number for number, block in enumerate(blocks, 1) if _is_proven(block, change)), 0)
-    return tuple(replace(block, batches=()) for block in blocks[:count])
+    return tuple(FinalizedBlock(block.header, block.finalization, ()) for block in blocks[:count])
 
 
 class SnapshotServer:

@@ -25,6 +25,8 @@ MAX_CIPHERTEXTS = 2
 MAX_ENCRYPTED_PER_BLOCK = 64
 MAX_SHARES_PER_BLOCK = 256
 """Large committees admit fewer encrypted bundles per block, but always one (H6)."""
+MAX_BLOCK_SHARE_BYTES = pvss.SHARE_BYTES * max(MAX_SHARES, MAX_SHARES_PER_BLOCK)
+"""The size of all validators' decryption shares for one block."""
 MIN_PADDED_BYTES = 512
 
 _PADDING_START = b"\x80"
@@ -34,7 +36,7 @@ class ValidatorShares(WireStruct, frozen=True):
     """All decryption shares of one validator for one block (H7)."""
 
     validator: Annotated[int, Meta(ge=0, lt=MAX_COMMITTEE_SIZE)]
-    shares: Annotated[bytes, Meta(max_length=pvss.SHARE_BYTES * max(MAX_SHARES, MAX_SHARES_PER_BLOCK))]
+    shares: Annotated[bytes, Meta(max_length=MAX_BLOCK_SHARE_BYTES)]
     """Ordered by the position of the ciphertext in the block, and then by the index of the share."""
 
 

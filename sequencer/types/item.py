@@ -12,7 +12,7 @@ Executors are dedicated nodes that run an external rollup in place of the valida
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeAlias
 
@@ -40,7 +40,7 @@ from sequencer.types.encrypted_bundle import compute_plaintext_marker, get_decla
 from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
 from sequencer.types.genesis import ItemRules
 from sequencer.types.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
-from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
 from sequencer.types.primitives import Digest, Epoch, Nonce, PublicKey, Signature
 from sequencer.types.signing import decode_signers
@@ -333,16 +333,6 @@ def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: 
 def is_inbox_item(item: bytes) -> bool:
     """Return whether the bytes claim to be an INBOX item."""
     return item.startswith(_INBOX_PREFIX)
-
-
-def insert_inbox_entries(items: Sequence[bytes], results: Sequence[ItemResult]) -> tuple[bytes, ...]:
-    """Return the bytes for each of a block's `results`, given the items of its batches (B4)."""
-    for index, item in enumerate(items if len(items) < len(results) else ()):
-        if is_inbox_item(item) and results[index].status is Status.COMMIT:
-            entries = map(inbox.decode_entry, decode(item, InboxItem, "item").body.entries)
-            listed = (entry.item if isinstance(entry, ForcedItem) else entry.to_bytes() for entry in entries)
-            return (*items[: index + 1], *listed, *items[index + 1 :])
-    return tuple(items)
 
 
 def _read_kind(item: bytes) -> int:

@@ -21,6 +21,7 @@ from sequencer.errors import DecodeError
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
 from sequencer.types.inbox import SegmentVote
@@ -30,10 +31,11 @@ from sequencer.types.primitives import Digest, Epoch, Height, Position, Validato
 from sequencer.types.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
 from sequencer.types.vote import Certificate, Vote
 
-PROTOCOL_VERSION = 6
+PROTOCOL_VERSION = 7
 MAX_MESSAGE_BYTES = 4 << 20
 MAX_VOTES_MESSAGE_BYTES = 1 << 20
 MAX_FIXED_SIZE_MESSAGE_BYTES = 256
+MAX_SHARES_MESSAGE_BYTES = MAX_FIXED_SIZE_MESSAGE_BYTES + MAX_BLOCK_SHARE_BYTES
 MAX_HELLO_CERTIFICATES = 64
 MAX_HELLO_VOTES = 64
 MAX_HEADERS_PER_RESPONSE = 64
@@ -146,6 +148,22 @@ class Batches(WireStruct, frozen=True):
     batches: Annotated[tuple[Batch, ...], Meta(max_length=MAX_BATCHES_PER_RESPONSE)]
 
 
+class DecryptionShares(WireStruct, frozen=True):
+    """The sender's own decryption shares for the finalized block at `height` (H7)."""
+
+    epoch: Epoch
+    height: Height
+    shares: Annotated[bytes, Meta(max_length=MAX_BLOCK_SHARE_BYTES)]
+    """As in `ValidatorShares`."""
+
+
+class BlockShares(WireStruct, frozen=True):
+    """The decryption shares with which the sender executed the block at `height` (H10)."""
+
+    height: Height
+    shares: Annotated[tuple[ValidatorShares, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+
+
 class SyncRequest(WireStruct, frozen=True):
     """Requests up to `count` finalized blocks, starting at `from_height` (R2)."""
 
@@ -169,6 +187,8 @@ class SyncResponse(WireStruct, frozen=True):
     """The highest height that the sender stores, or 0 if unspecified."""
     epoch_change: EpochChange | None = None
     """If the last block closes its epoch, this can replace its finalization. No response continues past it (E6)."""
+    first_shares: BlockShares | None = None
+    """The shares of the first requested block, if `blocks` is empty or has only headers. They need no finalization."""
 
 
 class GetEpochChanges(WireStruct, frozen=True):
@@ -245,6 +265,7 @@ PeerMessage: TypeAlias = (
     | EpochChanges
     | L1Vote
     | SegmentVote
+    | DecryptionShares
 )
 
 MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
@@ -273,6 +294,7 @@ MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
     (24, EpochChanges, Channel.DATA),
     (25, L1Vote, Channel.VOTES),
     (26, SegmentVote, Channel.VOTES),
+    (27, DecryptionShares, Channel.VOTES),
 )
 FIXED_SIZE_TYPES = frozenset(
     [
@@ -302,8 +324,13 @@ _TYPES_WITH_EPOCH = frozenset(
         SignedDigest,
         L1Vote,
         SegmentVote,
+        DecryptionShares,
     ]
 )
+_SIZE_LIMITS: dict[type | None, int] = {
+    **dict.fromkeys(FIXED_SIZE_TYPES, MAX_FIXED_SIZE_MESSAGE_BYTES),
+    DecryptionShares: MAX_SHARES_MESSAGE_BYTES,
+}
 MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
 _CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}
 # 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
@@ -348,7 +375,7 @@ def decode_message(data: bytes, channel: Channel) -> PeerMessage:
     """
     kind = peek_message_type(data)
     channel_limit = MAX_VOTES_MESSAGE_BYTES if channel is Channel.VOTES else MAX_MESSAGE_BYTES
-    check_size(data, MAX_FIXED_SIZE_MESSAGE_BYTES if kind in FIXED_SIZE_TYPES else channel_limit, "message")
+    check_size(data, _SIZE_LIMITS.get(kind, channel_limit), "message")
     if kind is None or _CHANNELS[kind] is not channel:
         raise DecodeError("message.number", f"does not identify a message of the {channel.value} channel")
     body, path = data[2:], f"message[{MESSAGE_NUMBERS[kind]}]"

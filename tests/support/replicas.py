@@ -27,6 +27,7 @@ from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
 from sequencer.types.vote import Certificate
 from tests.support.committee import TOKEN_SCHEME, VERIFY, at, make_genesis, make_signer
+from tests.support.encryption import get_decryption_key
 
 _E = TypeVar("_E")
 HOP_MS = 2
@@ -154,9 +155,8 @@ class ReplicaCluster:
 
     def start(self, index: int, recovery: RecoveredState | None = None, **changes: object) -> Replica:
         """Start a validator with config overrides from `changes`, and connect it to the running ones."""
-        config = ReplicaConfig(
-            self.genesis, (PrivateKeys(make_signer(index)),), VERIFY, is_rollback_checked=self.is_rollback_checked
-        )
+        keys = PrivateKeys(make_signer(index), decryption_key=get_decryption_key(index))
+        config = ReplicaConfig(self.genesis, (keys,), VERIFY, is_rollback_checked=self.is_rollback_checked)
         config = replace(config, **changes)  # type: ignore[arg-type] # any field
         self.disks.setdefault(index, FakeDisk())
         replica = Replica(config) if recovery is None else Replica(config, recovery)

@@ -16,10 +16,11 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
 from sequencer.light import verify_receipt
 from sequencer.types import inbox
+from sequencer.types.block_layout import list_block_items
 from sequencer.types.bundle import Bundle, Operation
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Entry, ForcedItem, Freeze, Segment, compute_entry_id
-from sequencer.types.item import check_item, insert_inbox_entries
+from sequencer.types.item import check_item
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from tests.support import evm
@@ -92,7 +93,7 @@ def test_B4_entries_run_at_the_position_of_their_item_and_have_receipts() -> Non
     keys = (inbox.INBOX_COUNT_KEY, inbox.ANCHORED_EPOCHS_KEY, inbox.ANCHORED_HEIGHT_KEY, inbox.BRIDGE_FROZEN_KEY)
     assert [bridge.get(0, key) for key in keys] == [5, 1, 7, 1]
     block = bridge.blocks[-1]
-    assert insert_inbox_entries(items, block.results)[3::4] == (bridge.check(forced)[0], items[2])
+    assert list_block_items(block, items)[3::4] == (bridge.check(forced)[0], items[2])
     certificate = sign_certificate(block.commitment, genesis=bridge.genesis)
     for index, entry in enumerate(entries):
         item_id = forced.id if isinstance(entry, ForcedItem) else compute_entry_id(index, entry)
