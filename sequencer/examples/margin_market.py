@@ -16,7 +16,10 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome
 
 LIQUIDATION_GAS, SETTLEMENT_GAS = 3_000_000, 100_000
-"""Limits for the worst case. A borrower could make an estimate too low by changing a position after the simulation."""
+"""Limits for the worst case. A borrower could make an estimate too low by changing a position after the simulation.
+
+A liquidation takes eight accounts, and then more for as long as its gas lasts.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,23 +91,23 @@ class Market:
             self._make_call(self.home_chain, key, "repay(uint112)", amount),
         ]
 
-    def make_price_update(self, price: int, time: int, *, key: bytes) -> list[Call]:
-        """Set the price that the oracle observed at the Unix `time`, and liquidate up to eight accounts."""
-        return self._make_liquidation(key, "setPrice(uint112,uint64)", price, time)
+    def make_price_update(self, price: int, time: int, *, key: bytes, gas: int = LIQUIDATION_GAS) -> list[Call]:
+        """Set the price that the oracle observed at the Unix `time`, and liquidate as many accounts as `gas` allows."""
+        return self._make_liquidation(key, gas, "setPrice(uint112,uint64)", price, time)
 
-    def make_liquidation(self, *, key: bytes) -> list[Call]:
-        """Liquidate up to eight accounts at the current price. Anyone may send this."""
-        return self._make_liquidation(key, "liquidate()")
+    def make_liquidation(self, *, key: bytes, gas: int = LIQUIDATION_GAS) -> list[Call]:
+        """Liquidate as many accounts as `gas` allows, at the current price. Anyone may send this."""
+        return self._make_liquidation(key, gas, "liquidate()")
 
     def make_collection(self, *, key: bytes) -> list[Call]:
         """Pay the seized collateral to the lender on every chain. Anyone may send this."""
         return [self._make_call(chain, key, "collect()") for chain in self.collateral_tokens]
 
-    def _make_liquidation(self, key: bytes, signature: str, *arguments: object) -> list[Call]:
+    def _make_liquidation(self, key: bytes, gas: int, signature: str, *arguments: object) -> list[Call]:
         settlements = (
             self._make_call(chain, key, "settleLiquidation()", gas=SETTLEMENT_GAS) for chain in self.collateral_tokens
         )
-        return [self._make_call(self.home_chain, key, signature, *arguments, gas=LIQUIDATION_GAS), *settlements]
+        return [self._make_call(self.home_chain, key, signature, *arguments, gas=gas), *settlements]
 
     def _make_approval(self, chain: int, token: bytes, amount: int, key: bytes) -> Call:
         return Call(chain, token, encode_call("approve(address,uint256)", self.address, amount), key=key)
@@ -137,17 +140,23 @@ class MarginClient:
         }
         return Position(debt, collateral)
 
-    async def publish_price(self, price: int, *, key: bytes, time: int | None = None) -> list[Outcome]:
+    async def publish_price(
+        self, price: int, *, key: bytes, time: int | None = None, gas: int = LIQUIDATION_GAS
+    ) -> list[Outcome]:
         """Set the price, and send further liquidations until no account is below 120% cover.
 
-        `time` is the Unix time of the observation, and defaults to that of the home chain's latest block. Returns the
-        outcome of each bundle, and raises `RevertedError` if one aborts.
+        `time` is the Unix time of the observation, and defaults to that of the home chain's latest block. `gas` limits
+        each bundle's leg on the home chain. Returns the outcome of each bundle.
+
+        Raises:
+            RevertedError: A bundle aborted, for example because the price became stale. Earlier ones remain in effect,
+                and the next price continues their work.
         """
         market = self.market
         if time is None:
             block = await self.evm.request(market.home_chain, "eth_getBlockByNumber", "latest", False)
             time = int(block["timestamp"], 16)
-        outcomes = [await self.evm.send_bundle(market.make_price_update(price, time, key=key))]
+        outcomes = [await self.evm.send_bundle(market.make_price_update(price, time, key=key, gas=gas))]
         while await self.evm.read(market.home_chain, market.address, "needsLiquidation()(bool)"):
-            outcomes.append(await self.evm.send_bundle(market.make_liquidation(key=key)))
+            outcomes.append(await self.evm.send_bundle(market.make_liquidation(key=key, gas=gas)))
         return outcomes

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -14,6 +16,14 @@ ROOT = Path(__file__).resolve().parents[2]
 def get_sources(directory: str) -> list[Path]:
     """Return the sorted Python files below a directory, which is given relative to the repository root."""
     return sorted((ROOT / directory).rglob("*.py"))
+
+
+def load_snippets(guide: str) -> dict[str, Any]:
+    """Run the Python blocks of a guide in order, and return the names that they define."""
+    names: dict[str, Any] = {}
+    for source in re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides" / guide).read_text(), re.DOTALL):
+        exec(source, names)
+    return names
 
 
 @cache

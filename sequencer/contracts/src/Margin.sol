@@ -20,10 +20,12 @@ contract Margin {
     uint256 public constant INITIAL_COVER_PERCENT = 150;
     uint256 public constant MAINTENANCE_COVER_PERCENT = 120;
     uint256 public constant SEIZURE_PERCENT = 105;
-    /// @dev These three limits bound the gas of a liquidation, whatever the borrowers do.
-    uint256 public constant MAX_LIQUIDATIONS = 8;
+    /// @dev These three constants bound the gas that a liquidation requires, whatever the borrowers do.
+    uint256 public constant MIN_LIQUIDATIONS = 8;
     uint256 public constant MAX_LOANS = 65535;
     uint256 public constant MAX_CHAINS = 4;
+    /// @dev Enough to liquidate one more account in the largest market, and then to send the messages.
+    uint256 private constant GAS_RESERVE = 500_000;
     uint256 private constant PRICE_SCALE = 1e18;
     address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
 
@@ -161,15 +163,16 @@ contract Margin {
         liquidate();
     }
 
-    /// @notice Liquidates up to MAX_LIQUIDATIONS of the worst accounts below the maintenance cover. Anyone may call it.
-    /// Later legs must call `settleLiquidation` on every collateral chain.
+    /// @notice Liquidates the accounts below the maintenance cover, worst first. After MIN_LIQUIDATIONS of them, it stops
+    /// when gas runs low. Anyone may call it. Later legs must call `settleLiquidation` on every collateral chain.
     /// @dev Every chain gets a message even if its amount is zero. The legs of the bundle are signed in advance, and a
     /// borrower could otherwise make one of them revert by repaying or by moving collateral first.
     function liquidate() public onlyHome {
         _requireFreshPrice();
         uint256[] memory chainIds = collateralChains;
         uint256[] memory amounts = new uint256[](chainIds.length);
-        for (uint256 count = 0; count < MAX_LIQUIDATIONS && needsLiquidation(); count++) {
+        for (uint256 count = 0; needsLiquidation(); count++) {
+            if (count >= MIN_LIQUIDATIONS && gasleft() < GAS_RESERVE) break;
             _seize(loans[1], chainIds, amounts);
         }
         for (uint256 i = 0; i < chainIds.length; i++) {

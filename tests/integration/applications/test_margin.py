@@ -1,11 +1,36 @@
-"""`sequencer example margin` on the default devnet."""
+"""`sequencer example margin` and the margin guide on the default devnet."""
 
 from __future__ import annotations
 
+from sequencer.contracts import load_contract
+from sequencer.devnet.evm_genesis import derive_key
+from sequencer.ethereum.transaction import get_address
+from sequencer.examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.evm import EvmClient
 from tests.support.devnet import DevnetProcess
+from tests.support.repository import load_snippets
 
 
 def test_price_move_liquidates_on_both_rollups(devnet: DevnetProcess) -> None:
     result = devnet.run_json("example", "margin")
     assert result["passed"]
     assert result["seized"] == {"evm-a": str(4 * 10**18), "evm-b": str(10 * 10**18)}
+
+
+async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another_bundle(devnet: DevnetProcess) -> None:
+    async with EvmClient(devnet.ready["validators"][0]["rpc"]) as evm:
+        tokens = []
+        for chain, holder in ((901, LENDER_KEY), (902, BORROWER_KEY)):
+            arguments = encode_call("(string,string,address,uint256)", "", "", get_address(holder), 10**24)
+            tokens.append(await evm.deploy(chain, load_contract("Token").bytecode + arguments, key=LENDER_KEY))
+        client = await load_snippets("margin.md")["open_loan"](evm, *tokens, LENDER_KEY, ORACLE_KEY, BORROWER_KEY)
+        market, keys = client.market, [derive_key(index) for index in range(10)]
+        for key in set(keys) - {BORROWER_KEY}:
+            pledge = market.make_pledge(902, 15 * UNIT, key=BORROWER_KEY, account=get_address(key))
+            await evm.send_bundle(pledge + market.make_borrow(1_000 * UNIT, key=key))
+
+        first, second = await client.publish_price(75 * UNIT, key=ORACLE_KEY, gas=500_000)
+        assert first.height < second.height
+        assert [(await client.get_position(get_address(key))).debt for key in keys] == [0] * 10
+        assert await evm.read(902, market.address, "seized()(uint256)") == 10 * 14 * UNIT

@@ -13,17 +13,19 @@ from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address, load_
 from sequencer.devnet.evm_genesis import derive_key
 from sequencer.ethereum.hashing import keccak
 from sequencer.ethereum.revert import decode_revert_reason
-from sequencer.ethereum.state import make_storage_key, read_code
+from sequencer.ethereum.state import make_storage_key, read_code, read_storage
 from sequencer.ethereum.transaction import get_address
 from sequencer.examples.margin_market import LIQUIDATION_GAS, Market, Position
 from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, bind_and_sign
 from sequencer.types.evm_bundle import encode_evm_item
+from sequencer.types.genesis import Genesis
 from sequencer.types.outcome import Status
-from tests.support.evm import CHAIN_A, CHAIN_B, FOREVER, ROLLUPS, EvmHarness, make_evm_genesis
+from tests.support.evm import CHAIN_A, CHAIN_B, FOREVER, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
 
 HOME, REMOTE = CHAIN_A, CHAIN_B
+FOUR_REMOTES = (REMOTE, 903, 904, 905)
 KEYS = [derive_key(index) for index in range(10)]
 LENDER, ORACLE, BORROWER, OTHER = KEYS[:4]
 UNIT, SUPPLY, MIN_DEBT, MAX_AGE = 10**18, 2**120, 100, 60
@@ -32,6 +34,16 @@ NO_MESSAGE, TOO_SMALL = "Mailbox: no such message", "Margin: below the minimum l
 OPEN = Position(1000, {REMOTE: 10, HOME: 5})
 """The position of the `loan` fixture, which has 150% cover at a price of 100."""
 GENESIS = make_evm_genesis(evm_gas_per_second=10**9, evm_gas_burst=10**8)
+
+
+def add_chains(genesis: Genesis, chains: Sequence[int]) -> Genesis:
+    """Add a copy of the last EVM rollup for each chain id that the genesis lacks."""
+    last = genesis.rollups[-1]
+    copies = [
+        replace(last, id=last.id + number, name=f"evm-{chain}", chain_id=chain)
+        for number, chain in enumerate((chain for chain in chains if chain not in ROLLUPS), 1)
+    ]
+    return replace(genesis, rollups=(*genesis.rollups, *copies))
 
 
 def find_slot(slot: int, *keys: bytes | int) -> int:
@@ -48,6 +60,10 @@ class Bundles(EvmHarness):
     @property
     def time(self) -> int:
         return self.engine.header.time_ms // 1000
+
+    def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
+        rollup = next(each for each in self.genesis.rollups if each.chain_id == chain_id)
+        return read_storage(self.engine.get_state(rollup.id), address, slot)
 
     def encode(self, calls: Sequence[Call], gas: int = 400_000) -> bytes:
         legs = [
@@ -68,21 +84,22 @@ class Bundles(EvmHarness):
 
 
 class Chains(Bundles):
-    """Two chains with a market whose price is 100. The borrower holds all gold, and the lender all dollars."""
+    """Chains with a market whose price is 100. The borrower holds all gold, and the lender all dollars."""
 
-    def __init__(self) -> None:
-        super().__init__(GENESIS)
+    def __init__(self, collateral_chains: Sequence[int] = (REMOTE, HOME)) -> None:
+        super().__init__(add_chains(GENESIS, collateral_chains))
         legs, tokens = [], []
-        for chain, holder in ((HOME, LENDER), (REMOTE, BORROWER), (HOME, BORROWER)):
+        for chain, holder in ((HOME, LENDER), *((chain, BORROWER) for chain in collateral_chains)):
             arguments = encode_call("(string,string,address,uint256)", "", "", get_address(holder), SUPPLY)
             initcode = load_contract("Token").bytecode + arguments
             legs.append(Call(chain, CREATE2_DEPLOYER, bytes(32) + initcode, key=LENDER, gas=1_000_000))
             tokens.append(compute_create2_address(bytes(32), initcode))
-        gold = {REMOTE: tokens[1], HOME: tokens[2]}
+        gold = dict(zip(collateral_chains, tokens[1:], strict=True))
         self.market = Market(get_address(LENDER), get_address(ORACLE), HOME, tokens[0], MIN_DEBT, MAX_AGE, gold)
         self.address = self.market.address
         assert self.send(legs + self.market.make_credit_limit(SUPPLY, key=LENDER)) == COMMITTED
-        assert self.send(self.market.make_deployment(key=LENDER), gas=3_000_000) == COMMITTED
+        for leg in self.market.make_deployment(key=LENDER):
+            assert self.send([leg], gas=3_000_000) == COMMITTED
         assert self.set_price(100 * UNIT) == COMMITTED
 
     def set_price(self, price: int) -> str:
@@ -96,12 +113,13 @@ class Chains(Bundles):
         account = get_address(key)
         debt = self.get_storage(HOME, self.address, find_slot(0, account)) >> 112 & 2**112 - 1
         pledged = {
-            chain: self.get_storage(HOME, self.address, find_slot(1, account, chain)) for chain in (REMOTE, HOME)
+            chain: self.get_storage(HOME, self.address, find_slot(1, account, chain))
+            for chain in self.market.collateral_tokens
         }
         return Position(debt, pledged)
 
     def get_seized(self) -> dict[int, int]:
-        return {chain: self.get_storage(chain, self.address, 2) for chain in (REMOTE, HOME)}
+        return {chain: self.get_storage(chain, self.address, 2) for chain in self.market.collateral_tokens}
 
     def get_gold(self, owner: bytes) -> dict[int, int]:
         tokens = self.market.collateral_tokens
@@ -160,6 +178,36 @@ def test_price_below_120_percent_cover_liquidates_on_all_chains_or_on_none(loan:
     assert loan.get_gold(loan.address) == {REMOTE: 0, HOME: 1}
 
 
+def test_loan_against_four_other_chains_is_liquidated_on_all_of_them_or_on_none() -> None:
+    chains = Chains(FOUR_REMOTES)
+    market, amounts = chains.market, dict(zip(FOUR_REMOTES, (5, 4, 3, 3), strict=True))
+    pledges = [leg for chain, amount in amounts.items() for leg in market.make_pledge(chain, amount, key=BORROWER)]
+    assert chains.send(pledges + market.make_borrow(1001, key=BORROWER)) == UNCOVERED
+    assert chains.send(pledges + market.make_borrow(1000, key=BORROWER)) == COMMITTED
+    for omitted in range(1, 5):
+        legs = market.make_price_update(75 * UNIT, chains.time, key=ORACLE)
+        assert chains.send(legs[:omitted] + legs[omitted + 1 :]) == "UNTAKEN_MESSAGE"
+    assert chains.get_position() == Position(1000, amounts)
+    assert chains.set_price(75 * UNIT) == COMMITTED
+    assert chains.get_position() == Position(0, dict.fromkeys(FOUR_REMOTES, 0) | {905: 1})
+    assert chains.get_seized() == amounts | {905: 2}
+    assert chains.send(market.make_collection(key=OTHER) + market.make_release(905, 1, key=BORROWER)) == COMMITTED
+    assert chains.get_gold(market.lender) == amounts | {905: 2}
+    assert not any(chains.get_gold(chains.address).values())
+
+
+def test_one_price_update_liquidates_64_accounts_at_the_same_height() -> None:
+    # The accounts are written into the genesis, because opening their loans would take several seconds.
+    storage = {3: 64 << 176}
+    for loan in range(1, 65):
+        storage |= {find_slot(4, loan): loan, find_slot(0, loan): loan << 224 | (10**6 - loan) << 112 | 2}
+        storage |= {find_slot(1, loan, chain): 1 for chain in (REMOTE, HOME)}
+    chains = Chains()
+    full = copy_market(chains, storage)
+    assert full.send(chains.market.make_price_update(1, full.time, key=ORACLE, gas=7_600_000)) == COMMITTED
+    assert [full.get_storage(chain, chains.address, 2) for chain in (REMOTE, HOME)] == [64, 64]
+
+
 def test_lender_bears_a_shortfall_without_taking_from_other_accounts(loan: Chains) -> None:
     assert loan.open(OTHER, 1000, MIN_DEBT) == COMMITTED
     assert loan.set_price(UNIT) == COMMITTED
@@ -209,7 +257,7 @@ def test_rounding_never_favours_the_borrower(chains: Chains, collateral: int, pr
     assert owed < chains.get_seized()[REMOTE] < owed + 1
 
 
-def test_worst_eight_accounts_go_first_and_anyone_can_liquidate_the_rest(chains: Chains) -> None:
+def test_worst_eight_accounts_go_first_if_gas_is_low_and_anyone_can_liquidate_the_rest(chains: Chains) -> None:
     market, generator = chains.market, random.Random(1)
     for key in KEYS:
         assert chains.open(key, 150, generator.randrange(2000, 9000)) == COMMITTED
@@ -217,21 +265,21 @@ def test_worst_eight_accounts_go_first_and_anyone_can_liquidate_the_rest(chains:
     assert chains.send(market.make_borrow(1000, key=KEYS[9]) + market.make_repay(1900, key=KEYS[1])) == COMMITTED
     assert chains.send(market.make_repay(10**4, key=KEYS[4])) == COMMITTED
     ranking = sorted(KEYS, key=lambda key: chains.get_position(key).debt)
-    assert chains.set_price(1) == COMMITTED
+    assert chains.send(market.make_price_update(1, chains.time, key=ORACLE, gas=500_000)) == COMMITTED
     assert [key for key in KEYS if chains.get_position(key).debt] == [ranking[1]]
     assert chains.send(market.make_liquidation(key=OTHER)) == COMMITTED
     assert chains.get_seized()[REMOTE] == 9 * 150
 
 
 def make_full_heap() -> dict[int, int]:
-    """Return the storage that eight liquidations touch in a market of 65,535 loans, each on a new path of the heap."""
+    """Return the storage that 16 liquidations touch in a market of 65,535 loans, each on a new path of the heap."""
 
     def get_debt(loan: int) -> int:
         return 10**6 - int("1" + f"{loan:b}"[:0:-1], 2)  # Reversing the path makes successive maxima alternate sides.
 
     heap: dict[int, int] = {}
     touched = {1}
-    for size in range(65535, 65535 - 8, -1):
+    for size in range(65535, 65535 - 16, -1):
         index = 1
         while 2 * index + 1 < size:
             touched |= {size, 2 * index, 2 * index + 1}
@@ -241,27 +289,33 @@ def make_full_heap() -> dict[int, int]:
     storage = {3: 65535 << 176}
     for loan in touched:
         storage[find_slot(4, loan)] = loan
-        storage[find_slot(0, loan)] = loan << 224 | get_debt(loan) << 112 | 2
-        storage |= {find_slot(1, loan, chain): 1 for chain in (REMOTE, HOME)}
+        storage[find_slot(0, loan)] = loan << 224 | get_debt(loan) << 112 | 4
+        storage |= {find_slot(1, loan, chain): 1 for chain in FOUR_REMOTES}
     return storage
 
 
-def test_gas_limit_of_a_liquidation_suffices_with_the_most_loans(chains: Chains) -> None:
-    address = chains.address
+def copy_market(chains: Chains, storage: dict[int, int]) -> Bundles:
+    """Return new chains whose genesis has the market's contract, with this storage on the home chain."""
+    address, chain_ids = chains.address, list(chains.market.collateral_tokens)
     code = read_code(chains.engine.get_state(ROLLUPS[HOME]), chains.get_account(HOME, address).code_hash)
-    first_chain = int.from_bytes(keccak((6).to_bytes(32)))
-    storage = make_full_heap() | {6: 2, first_chain: REMOTE, first_chain + 1: HOME}
+    storage = storage | {6: len(chain_ids)} | dict(enumerate(chain_ids, int.from_bytes(keccak((6).to_bytes(32)))))
     entries = {make_storage_key(address, slot): value.to_bytes(32) for slot, value in storage.items()}
-    genesis = make_evm_genesis({address: code})
+    genesis = add_chains(make_evm_genesis({address: code}), chain_ids)
     rollups = [
         replace(each, state=tuple(sorted([*each.state, *entries.items()]))) if each.chain_id == HOME else each
         for each in genesis.rollups
     ]
-    full = Bundles(replace(genesis, rollups=tuple(rollups)))
-    update, *settlements = chains.market.make_price_update(1, full.time, key=ORACLE)
-    # Two more collateral chains would add 16 storage writes and two messages, which this allowance covers.
-    assert full.send([replace(update, gas=LIQUIDATION_GAS - 300_000), *settlements]) == COMMITTED
-    assert full.get_storage(REMOTE, address, 2) == 8
+    return Bundles(replace(genesis, rollups=tuple(rollups)))
+
+
+def test_liquidation_with_the_most_loans_and_chains_takes_eight_and_never_runs_out_of_gas() -> None:
+    chains, storage = Chains(FOUR_REMOTES), make_full_heap()
+    # The limits span the cost of one account, so the last one starts with different amounts of gas.
+    for gas in range(LIQUIDATION_GAS, LIQUIDATION_GAS + 300_000, 100_000):
+        full = copy_market(chains, storage)
+        assert full.send(chains.market.make_price_update(1, full.time, key=ORACLE, gas=gas)) == COMMITTED
+        (count,) = {full.get_storage(chain, chains.address, 2) for chain in FOUR_REMOTES}
+        assert 8 <= count < 16
 
 
 def test_messages_from_another_sender_or_market_are_not_accepted(loan: Chains) -> None:
@@ -279,6 +333,15 @@ def test_messages_from_another_sender_or_market_are_not_accepted(loan: Chains) -
     legs = fake.make_price_update(1, loan.time, key=OTHER)[:1] + market.make_liquidation(key=OTHER)[1:]
     assert loan.send(legs) == NO_MESSAGE
     assert loan.send([Call(HOME, b"", market.initcode, key=OTHER)], gas=3_000_000) == "Margin: deploy with CREATE2"
+
+
+def test_plain_transaction_cannot_release_or_liquidate_on_the_home_chain_alone(loan: Chains) -> None:
+    assert loan.send(loan.market.make_pledge(REMOTE, 1, key=BORROWER)) == COMMITTED
+    release = loan.market.make_release(REMOTE, 1, key=BORROWER)[0]
+    for call in (release, loan.market.make_price_update(1, loan.time, key=ORACLE)[0]):
+        transaction = loan.make(HOME, call.sender, to=call.to, data=call.data, gas=LIQUIDATION_GAS)
+        assert "UNTAKEN_MESSAGE" in loan.run(encode_plain(transaction)).results[0].reason
+    assert loan.get_position() == Position(1000, {REMOTE: 11, HOME: 5})
 
 
 def test_unlisted_chain_can_neither_pledge_nor_be_credited(chains: Chains) -> None:
