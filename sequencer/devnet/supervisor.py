@@ -21,17 +21,26 @@ import trio
 from sequencer.api import methods
 from sequencer.devnet import ready
 from sequencer.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
-from sequencer.devnet.control import ControlServer
 from sequencer.devnet.dashboard import Dashboard
 from sequencer.devnet.fault_types import NodeFaults
 from sequencer.devnet.faults.controller import FaultController
 from sequencer.devnet.faults.methods import invoke
 from sequencer.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
-from sequencer.devnet.process import NodeProcess, spawn_node, stop_nodes, wait_until_listening, wait_until_ready
+from sequencer.devnet.process import (
+    LISTEN_TIMEOUT_SECONDS,
+    NodeProcess,
+    spawn_node,
+    stop_nodes,
+    wait_until_listening,
+    wait_until_ready,
+)
 from sequencer.errors import SequencerError
 from sequencer.node.home import Home, compute_peer_ids
 from sequencer.node.process import stop_on_closed_stdin
+from sequencer.rpc.config import RpcConfig
+from sequencer.rpc.json_server import JsonRpcServer
 from sequencer.rpc.jsonrpc import Invoke
+from sequencer.rpc.limits import RpcLimits
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalBlock
@@ -42,6 +51,8 @@ EXIT_POLL_SECONDS = 0.5
 MAX_REQUESTS_PER_SECOND = 3
 """Limit on requests for the legs of bundles. Everything else in the output comes from the block stream."""
 REQUEST_TIMEOUT_SECONDS = 2.0
+CONTROL_CONFIG = RpcConfig(limits=RpcLimits(max_connections=64, max_request_seconds=2 * LISTEN_TIMEOUT_SECONDS))
+"""The control server has a free loopback port, and enough time for a request to restart a node."""
 
 
 @dataclass(slots=True)
@@ -123,7 +134,7 @@ class Supervisor:
                 faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
                 dashboard = Dashboard(genesis, self.children)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
-                server = ControlServer(endpoints, dashboard.make_routes())
+                server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 self._write_ready()
                 self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)

@@ -13,4 +13,5 @@ dashboard/    the start page and the dashboard
 backend       the interface through which handlers query the node
 
 For the two WebSocket routes, `bulk_submission` and `block_feed` connect `application` to `backend`.
+`json_server` serves JSON-RPC for programs other than a node.
 """
