@@ -17,13 +17,28 @@ from tempfile import TemporaryDirectory
 
 import trio
 
+from sequencer.errors import LocalError
 from sequencer.examples.rebalancer import Policy, Progress, is_balanced, open_agent
 from sequencer.examples.session import MAX_WAIT_SECONDS, ExampleSession, run_as_script, run_example
 from sequencer.sdk.builder import Account, operation
-from sequencer.sdk.routing import Holding
+from sequencer.sdk.client import Client
+from sequencer.sdk.routing import Holding, Order, fetch_pools, find_route
 
 GOLD = 20_000
+GOLD_PRICE = 1_000
 FEE_BUDGET = 2_000_000
+
+
+async def estimate_prices(client: Client, rollup: str) -> dict[str, int]:
+    """Return prices near the pools', which earlier trades may have moved. A real owner needs an independent source."""
+    pools = await fetch_pools(client, ("copper", "gold", "silver"), (await client.get_status()).certified_height)
+    prices = {"gold": GOLD_PRICE}
+    for asset in ("silver", "copper"):
+        route = find_route(Order(Holding(rollup, "gold"), Holding(rollup, asset), GOLD // 4), pools)
+        if route is None:
+            raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
+        prices[asset] = GOLD_PRICE * route.order.amount // route.amount_out
+    return prices
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
@@ -31,22 +46,22 @@ async def run(session: ExampleSession) -> dict[str, object]:
     client, owner = session.client, Account(secrets.token_bytes(32))
     market = session.find_rollup("swap")
     home = session.find_rollup("burn", exclude=(market,))
+    await session.send(session.make_builder().add_payment(session.alice, owner.address, FEE_BUDGET))
+    gift = operation("transfer", "gold", owner.address, GOLD)
+    await session.send(session.make_builder().add_leg(home, session.alice, [gift]))
+    session.log(f"A new account has {GOLD:,} gold on {home}.")
     policy = Policy(
         targets={
             Holding(home, "gold"): Fraction(1, 2),
             Holding(market, "silver"): Fraction(1, 4),
             Holding(market, "copper"): Fraction(1, 4),
         },
-        prices={"copper": 1, "gold": 1, "silver": 1},
+        prices=await estimate_prices(client, market),
         tolerance=Fraction(5, 100),
         max_slippage=Fraction(3, 100),
-        loss_budget=GOLD // 50,
+        loss_budget=GOLD * GOLD_PRICE // 50,
         fee_budget=FEE_BUDGET,
     )
-    await session.send(session.make_builder().add_payment(session.alice, owner.address, FEE_BUDGET))
-    gift = operation("transfer", "gold", owner.address, GOLD)
-    await session.send(session.make_builder().add_leg(home, session.alice, [gift]))
-    session.log(f"A new account has {GOLD:,} gold on {home}.")
 
     with TemporaryDirectory() as directory, trio.fail_after(MAX_WAIT_SECONDS):
         path = Path(directory) / "journal.json"
@@ -65,9 +80,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     bundles, fees, loss = (
         account.sequences[policy.channel],
         FEE_BUDGET - account.fee_balance,
-        GOLD - sum(balances.values()),
+        GOLD * GOLD_PRICE - sum(amount * policy.prices[each.asset] for each, amount in balances.items()),
     )
-    session.log(f"  {bundles} bundles cost {fees:,} in fees and lost a value of {loss:,} to the pools.")
+    session.log(f"  {bundles} bundles cost {fees:,} in fees and changed the value by {-loss / GOLD_PRICE:+,.0f} gold.")
     passed = was_resumed and progress is Progress.BALANCED and is_balanced(policy, balances) and bundles == 2
     passed &= fees <= agent.journal.fees and loss <= agent.journal.losses
     session.log(f"\nRebalancing check: {'passed' if passed else 'FAILED'}.")

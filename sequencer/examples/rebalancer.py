@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import permutations
+from numbers import Rational
 from pathlib import Path
 
 import anyio
@@ -21,7 +22,7 @@ import msgspec
 
 from sequencer.codec import U64_MAX, decode
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import RejectedError
@@ -29,9 +30,10 @@ from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Order, Pool, Route, ad
 from sequencer.store.disk import Disk
 from sequencer.types.bundle import MAX_CHANNEL, Bundle, InRange
 from sequencer.types.fees import compute_fee
-from sequencer.types.genesis import Genesis
+from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Height
+from sequencer.vm import make_balance_key
 
 MAX_HOLDINGS = 8
 POLL_SECONDS = 0.1
@@ -58,19 +60,24 @@ class Policy:
 
     def __post_init__(self) -> None:
         shares = self.targets.values()
+        if not all(isinstance(share, Rational) for share in shares):
+            raise LocalError("targets: must be exact, such as Fraction(1, 2), and not floats")
         if not 2 <= len(shares) <= MAX_HOLDINGS or sum(shares) != 1 or min(shares) < 0:
             raise LocalError(f"targets: must be 2..{MAX_HOLDINGS} non-negative shares that add up to 1")
         if any(self.prices.get(holding.asset, 0) <= 0 for holding in self.targets):
             raise LocalError("prices: must have a positive price for every asset in targets")
         if not 0 <= self.max_slippage < self.tolerance < 1:
             raise LocalError("tolerance: must be below 1 and above max_slippage, or a trade could trigger the next")
+        if not 0 <= self.channel <= MAX_CHANNEL:
+            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {self.channel}")
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     """An account's state and the pools, all proven at one height."""
 
-    height: Height
+    latest_height: Height
+    """That height or a later one, from which a bundle's validity counts."""
     sequence: int
     balances: Mapping[Holding, int]
     pools: Sequence[Pool]
@@ -138,9 +145,9 @@ def _build(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot,
     return add_fill(builder, owner, route, min_out).build(
         owner,
         snapshot.sequence,
-        snapshot.height,
+        snapshot.latest_height,
         channel=policy.channel,
-        valid_until=snapshot.height + VALID_HEIGHTS,
+        valid_until=snapshot.latest_height + VALID_HEIGHTS,
         no_wait=True,
     )
 
@@ -171,6 +178,17 @@ class Agent:
     """Rebalances one account. Create it with `open_agent`."""
 
     def __init__(self, client: Client, account: Account, policy: Policy, path: Path) -> None:
+        # On an external rollup, a bundle would wait for a verdict and pay fees that the budget does not count.
+        usable = {
+            rollup.name
+            for rollup in client.genesis.rollups
+            if rollup.kind is RollupKind.EMBEDDED and {"burn", "mint"} <= find_standard_operations(rollup)
+        }
+        for holding in policy.targets:
+            if holding.rollup not in usable:
+                raise LocalError(
+                    f"targets: cannot trade {holding}; choose from the rollups {', '.join(sorted(usable))}"
+                )
         self._client = client
         self._account = account
         self._policy = policy
@@ -214,7 +232,10 @@ class Agent:
             balances[holding] = int(state.value or 0)
         if is_balanced(policy, balances):
             return Progress.BALANCED
-        snapshot = Snapshot(height, sequence, balances, await fetch_pools(client, policy.prices, height))
+        pools = await fetch_pools(client, policy.prices, height)
+        # The proofs can take longer than a bundle is valid, and an expired bundle would use up the budgets for nothing.
+        latest = await client.get_state_proof("sequence", address=owner, channel=policy.channel)
+        snapshot = Snapshot(max(height, latest.height), sequence, balances, pools)
         move = plan_move(client.genesis, owner, policy, snapshot)
         if move is None:
             return Progress.NO_ROUTE
@@ -234,7 +255,11 @@ class Agent:
 
 @contextmanager
 def open_agent(client: Client, account: Account, policy: Policy, path: Path) -> Iterator[Agent]:
-    """Lock and load the journal at `path`, or start a new one. Raise `LocalError` if it is in use or invalid."""
+    """Lock and load the journal at `path`, or start a new one.
+
+    Raises:
+        LocalError: The journal is in use or invalid, or a target is not on an embedded rollup with assets.
+    """
     with path.with_name(path.name + ".lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -22,6 +22,7 @@ from sequencer.sdk.transport import Params
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Status
 from tests.support.execution import ALICE, BALANCE, BOB, sign_certificate, transfer
+from tests.support.external_rollups import EXTERNAL_GENESIS
 from tests.support.markets import RIVAL, ROLLUPS, TRADER, Market
 
 A, B = Holding("alpha", "A"), Holding("gamma", "B")
@@ -44,11 +45,13 @@ class EngineClient(Client):
         self.market.harness.execute()
         self.sent: list[SignedBundle] = []
         self.lie = ""
+        self.blocks_per_call = 0
         super().__init__("http://unused", self.market.genesis, max_age_seconds=math.inf)
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         harness, request = self.market.harness, methods.GET_PROOF.read_params(parameters)
-        height, signers = harness.engine.header.height, [0, 1, 2]
+        harness.execute_empty(self.blocks_per_call)
+        height, signers = getattr(request, "height", None) or harness.engine.header.height, [0, 1, 2]
         if isinstance(request, methods.SequenceProofParams):
             proof = harness.engine.prove_sequence(height, request.address, request.channel)
         else:
@@ -94,6 +97,27 @@ async def test_lost_bundle_is_replaced_only_once_it_cannot_be_included(tmp_path:
     first, resent, second = client.sent
     assert first == resent != second
     assert [client.market.submit(each).status for each in (first, second)] == [Status.INADMISSIBLE, Status.COMMIT]
+
+
+async def test_bundle_has_not_expired_after_slow_proofs(tmp_path: Path) -> None:
+    client = EngineClient()
+    client.blocks_per_call = VALID_HEIGHTS // 4
+    await client.step(tmp_path)
+    assert client.market.submit(client.sent[0]).status is Status.COMMIT
+
+
+@pytest.mark.parametrize("rollup", ["delta", "gamma", "nowhere"])
+def test_holding_on_an_external_or_unknown_rollup_or_one_without_assets_is_refused(tmp_path: Path, rollup: str) -> None:
+    policy = replace(POLICY, targets={A: Fraction(1, 2), Holding(rollup, "B"): Fraction(1, 2)})
+    client = Client("http://unused", EXTERNAL_GENESIS)
+    with pytest.raises(LocalError, match="targets"), open_agent(client, TRADER, policy, tmp_path / "journal"):
+        pass
+
+
+@pytest.mark.parametrize(("field", "value"), [("targets", {A: 0.5, B: 0.5}), ("channel", 16)])
+def test_invalid_policy_is_refused(field: str, value: Any) -> None:
+    with pytest.raises(LocalError, match=field):
+        replace(POLICY, **{field: value})
 
 
 async def test_bundle_is_not_sent_if_the_journal_cannot_be_written(tmp_path: Path) -> None:
