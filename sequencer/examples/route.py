@@ -2,7 +2,7 @@
 
 Alice's gold is on a rollup other than the pools', and no pool pairs gold with copper. The router finds a route through
 silver, and one bundle moves the gold, swaps twice and brings the copper back. A second bundle with the same minimum
-aborts, because the first has moved the price. Bob then offers a better rate as a solver and wins the order.
+aborts, because the first has moved the price. Bob then offers a better rate as a solver, over JSON-RPC, and wins.
 
 Run: `sequencer example route`, or `python -m sequencer.examples.route http://127.0.0.1:8600`.
 """
@@ -13,28 +13,32 @@ import sys
 from collections.abc import Mapping
 from fractions import Fraction
 
+import trio
+
 from sequencer.errors import LocalError
 from sequencer.examples.session import BundleResult, ExampleSession, run_as_script, run_example
+from sequencer.examples.solver_server import SolverServer
 from sequencer.sdk.builder import sign_bundle
-from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Order, Quote, Route, add_fill, fetch_pools, find_best_fill
+from sequencer.sdk.routing import Holding, Order, Quote, Route, build_fill, fetch_pools, find_best_fill
 from sequencer.sdk.solver import Solver
+from sequencer.sdk.solver_client import SolverClient
 
 ASSETS = ("copper", "gold", "silver")
 AMOUNT = 20_000
 
 
-async def trade(session: ExampleSession, fill: Route | Quote, solver: Solver) -> tuple[int, int]:
+async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient) -> tuple[int, int]:
     """Send a fill that tolerates no slippage, and return what Alice paid and received."""
     alice, holdings = session.alice, (fill.order.source, fill.order.target)
     before = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
     account = await session.client.get_account(alice.address)
-    builder = add_fill(session.make_builder(), alice.address, fill, min_out=fill.amount_out)
-    bundle = builder.build(alice, account.sequences[0], account.height, valid_until=account.height + VALID_HEIGHTS)
+    genesis, sequence = session.client.genesis, account.sequences[0]
+    bundle = build_fill(genesis, alice.address, fill, fill.amount_out, sequence, account.height)
     if isinstance(fill, Quote):
-        signed = solver.sign(bundle, alice.sign(bundle), account.height)
+        await bob.fill(bundle, alice.sign(bundle))
+        receipt = await session.client.wait_for_final(bundle.id)
     else:
-        signed = sign_bundle(bundle, [alice])
-    receipt = await session.client.send_and_wait(signed)
+        receipt = await session.client.send_and_wait(sign_bundle(bundle, [alice]))
     session.height = receipt.height
     session.report(BundleResult(receipt, ()))
     after = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
@@ -44,34 +48,42 @@ async def trade(session: ExampleSession, fill: Route | Quote, solver: Solver) ->
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
-    """Fill an order through pools, fail to fill it at the old price, and fill it with a solver."""
-    client = session.client
+    """Start Bob's solver, and trade while it runs."""
     home = session.find_rollup("burn", exclude=(session.find_rollup("swap"),))
     order = Order(Holding(home, "gold"), Holding(home, "copper"), AMOUNT)
-    pair = (order.source, order.target)
-    solver = Solver(client.genesis, session.bob, {pair: Fraction(1, 2)}, {order.target: 10 * AMOUNT})
+    solver = Solver(session.client.genesis, session.bob, {}, {order.target: 10 * AMOUNT})
+    async with trio.open_nursery() as nursery:
+        async with SolverClient(await SolverServer(solver, session.client).start(nursery)) as bob:
+            result = await sell(session, order, solver, bob)
+        nursery.cancel_scope.cancel()
+    return result
+
+
+async def sell(session: ExampleSession, order: Order, solver: Solver, bob: SolverClient) -> dict[str, object]:
+    """Fill an order through pools, fail to fill it at the old price, and fill it with a solver."""
+    client, pair = session.client, (order.source, order.target)
 
     async def choose() -> Route | Quote:
         height = session.height or (await client.get_status()).certified_height
-        quote = solver.quote(order, height)
+        quote = await bob.quote(order)
         fill = find_best_fill(order, await fetch_pools(client, ASSETS, height), [quote] if quote else [])
         if fill is None:
             raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
         return fill
 
-    session.log(f"Alice sells {AMOUNT:,} {order.source} for {order.target}. Bob, a solver, offers {AMOUNT // 2:,}.")
+    session.log(f"Alice sells {AMOUNT:,} {order.source} for {order.target}. Bob, a solver, has no offer yet.")
     route = await choose()
     hops = route.hops if isinstance(route, Route) else ()
     for hop in hops:
         session.log(f"  {hop.rollup}: {hop.asset_in} buys {hop.amount_out:,} {hop.asset_out}")
-    routed = await trade(session, route, solver)
+    routed = await trade(session, route, bob)
     session.log("\nShe demands the same output again, but her trade has moved the price.")
-    stale = await trade(session, route, solver)
+    stale = await trade(session, route, bob)
     offer = (await choose()).amount_out + 1
     solver.rates = {pair: Fraction(offer, AMOUNT)}
     session.log(f"\nBob now offers {offer:,}, which is more than the pools pay. He signs last.")
     quote = await choose()
-    solved = await trade(session, quote, solver)
+    solved = await trade(session, quote, bob)
 
     passed = bool(hops) and isinstance(quote, Quote) and stale == (0, 0)
     passed &= routed == (AMOUNT, route.amount_out) and solved == (AMOUNT, offer)

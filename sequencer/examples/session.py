@@ -18,7 +18,6 @@ from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import StateResponse
 from sequencer.errors import LocalError
-from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.light import VerifiedReceipt
 from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
@@ -27,6 +26,7 @@ from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
 from sequencer.types.genesis import RollupKind
 from sequencer.types.primitives import Height
+from sequencer.vm import make_balance_key
 
 ACCOUNT_NAMES = ("alice", "bob")
 DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"

@@ -16,13 +16,13 @@ from sequencer.execution.vm.builtin.amm import compute_amount_out, make_reserve_
 from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import BundleBuilder, operation
 from sequencer.sdk.client import Client
-from sequencer.types.bundle import Argument, Operation
-from sequencer.types.genesis import RollupKind
+from sequencer.types.bundle import Argument, Bundle, Operation
+from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.primitives import Address, Height
 
 MAX_HOPS = 3
 VALID_HEIGHTS = 40
-"""The suggested validity of a trade, in blocks. Whoever holds the signed bundle can choose when to send it."""
+"""The validity of a trade, in blocks. Whoever holds the signed bundle can choose when to send it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -150,18 +150,39 @@ def find_best_fill(order: Order, pools: Iterable[Pool], quotes: Sequence[Quote] 
     return max(fills, key=lambda fill: fill.amount_out, default=None)
 
 
+def build_fill(
+    genesis: Genesis,
+    trader: Address,
+    fill: Route | Quote,
+    min_out: int,
+    sequence: int,
+    height: Height,
+    channel: int = 0,
+) -> Bundle:
+    """Return the unsigned bundle of a trade that expires `VALID_HEIGHTS` after the current `height`.
+
+    It aborts rather than wait for another bundle (A26), which could make it execute long after it has expired. Raises
+    like `add_fill`.
+    """
+    builder = add_fill(BundleBuilder(genesis), trader, fill, min_out)
+    # It is valid from height 0, because a solver's node may be behind the trader's.
+    return builder.build(trader, sequence, 0, channel=channel, valid_until=height + VALID_HEIGHTS, no_wait=True)
+
+
 def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_out: int) -> BundleBuilder:
     """Append the legs of a trade. The bundle aborts unless the trader receives at least `min_out`.
 
-    Build it with `valid_until` at most `VALID_HEIGHTS` ahead. For a quote, sign it and pass it to `Solver.sign`.
+    Use this to combine a route with other legs. A solver accepts only the bundle of `build_fill`.
 
     Raises:
-        LocalError: `min_out` is zero or more than the fill pays.
+        LocalError: `min_out` is zero or more than the fill pays, or a quote names the trader as its solver.
     """
     if not 1 <= min_out <= fill.amount_out:
         raise LocalError(f"min_out: must be in 1..{fill.amount_out}, which is what the fill pays, not {min_out}")
     source, target = fill.order.source, fill.order.target
     if isinstance(fill, Quote):
+        if fill.solver == trader:  # The bundle would commit without a second signature, and trade nothing.
+            raise LocalError("solver: is the trader's own address; ignore this quote")
         builder.add_leg(source.rollup, trader, [operation("transfer", source.asset, fill.solver, fill.order.amount)])
         payout = operation("transfer", target.asset, trader, fill.amount_out)
         return builder.add_leg(target.rollup, fill.solver, [payout])

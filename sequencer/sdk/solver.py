@@ -9,7 +9,7 @@ from fractions import Fraction
 from sequencer.codec import U64_MAX
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
-from sequencer.sdk.builder import Account
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
 from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Order, Quote
 from sequencer.types.bundle import Bundle, Leg, Operation
 from sequencer.types.genesis import Genesis
@@ -17,6 +17,8 @@ from sequencer.types.item import SignedBundle
 from sequencer.types.primitives import Address, Digest, Height
 
 MAX_TRACKED_FILLS = 4_096
+MAX_LAG_HEIGHTS = 10
+"""How far the solver's node may be behind the node from which the trader took the height."""
 
 
 class DeclinedError(LocalError):
@@ -32,7 +34,7 @@ class _Payout:
 
 
 class Solver:
-    """Quotes and signs fills. It does no I/O, so the application chooses how traders reach it."""
+    """Quotes and signs fills. It does no I/O, and `sequencer.examples.solver_server` lets traders reach it."""
 
     def __init__(
         self,
@@ -49,7 +51,7 @@ class Solver:
             account: The owner of its funds.
             rates: For each (source, target), the units of the target that it pays for one unit of the source.
             limits: The most that it pays out of each holding in any `window` blocks. Every bundle that it signs
-                counts, whatever the outcome. The count is kept in memory.
+                counts unless it is released. The count is kept in memory.
             window: A number of blocks.
         """
         self.rates = rates
@@ -69,7 +71,7 @@ class Solver:
         return None
 
     def sign(self, bundle: Bundle, signature: bytes, height: Height) -> SignedBundle:
-        """Check a bundle that ends with the legs of `add_fill`, and add the last signature to the trader's.
+        """Check a bundle from `build_fill`, and add the last signature to the trader's.
 
         The solver should send the result itself, because whoever holds it can wait for the price to move.
 
@@ -79,24 +81,39 @@ class Solver:
         solver, trader = self._account.address, bundle.payer
         if bundle.chain_id != self._genesis.chain_id:
             raise DeclinedError("chain_id: is that of another network")
-        if bundle.signers != (trader, solver) or any(leg.signer != trader for leg in bundle.legs[:-1]):
+        # Any further leg would let the trader make the fill conditional, or hold it up on an external rollup.
+        if [leg.signer for leg in bundle.legs] != [trader, solver] or trader == solver:
             raise DeclinedError(
-                "legs: the trader must pay the fee and sign every leg but the last, which is the solver's"
+                "legs: must be the trader's payment and the solver's payout, and the trader is the payer"
             )
-        if len(bundle.legs) < 2 or bundle.deps:
-            raise DeclinedError("legs: must end with a payment and a payout, and the bundle must have no dependencies")
-        if not height < bundle.valid_until <= height + VALID_HEIGHTS:
-            raise DeclinedError(f"valid_until: must be in {height + 1}..{height + VALID_HEIGHTS}; build a new bundle")
+        # A trader who can delay the outcome can watch the price first, and then make the bundle abort.
+        if bundle.deps or not bundle.no_wait:
+            raise DeclinedError("no_wait: must be set, and the bundle must have no dependencies; use build_fill")
+        if bundle.decide_within > DEFAULT_DECIDE_WITHIN:
+            raise DeclinedError(f"decide_within: must be at most {DEFAULT_DECIDE_WITHIN}")
+        if bundle.valid_from > height:
+            raise DeclinedError(f"valid_from: must be at most {height}; use build_fill")
+        last = height + VALID_HEIGHTS + MAX_LAG_HEIGHTS
+        if not height < bundle.valid_until <= last:
+            raise DeclinedError(f"valid_until: must be in {height + 1}..{last}; build a new bundle")
         if not verify_ed25519(trader, bundle.signing_bytes, signature):
             raise DeclinedError("signature: is not the trader's signature of this bundle")
-        if bundle.id not in self._payouts:
-            source, paid = self._read_transfer(bundle.legs[-2], solver)
-            target, payout = self._read_transfer(bundle.legs[-1], trader)
+        if not self.is_counted(bundle.id):
+            source, paid = self._read_transfer(bundle.legs[0], solver)
+            target, payout = self._read_transfer(bundle.legs[1], trader)
             quote = None if source == target else self.quote(Order(source, target, paid), height)
             if quote is None or payout > quote.amount_out:
                 raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
             self._payouts[bundle.id] = _Payout(target, payout, bundle.valid_until + self._window)
         return SignedBundle(bundle, (signature, self._account.sign(bundle)))
+
+    def is_counted(self, bundle_id: Digest) -> bool:
+        """Return whether the solver has signed this bundle and counts its payout towards the limit."""
+        return bundle_id in self._payouts
+
+    def release(self, bundle_id: Digest) -> None:
+        """Stop counting a bundle that has aborted, or whose signed form nobody else has seen."""
+        self._payouts.pop(bundle_id, None)
 
     def _read_transfer(self, leg: Leg, recipient: Address) -> tuple[Holding, int]:
         names = {rollup.id: rollup.name for rollup in self._genesis.rollups}

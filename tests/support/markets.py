@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.execution.vm.builtin.amm import make_reserve_key
 from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
-from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Pool, Quote, Route, add_fill
+from sequencer.sdk.builder import Account, sign_bundle
+from sequencer.sdk.routing import Holding, Pool, Quote, Route, build_fill
 from sequencer.types.bundle import Bundle, Operation
 from sequencer.types.genesis import Rollup, RollupKind
 from sequencer.types.item import SignedBundle, check_item
@@ -40,9 +40,8 @@ class Market:
         self.genesis = replace(GENESIS, rollups=tuple(rollups), parameters=Parameters())
         self.harness = EngineHarness(self.genesis)
 
-    def build_fill(self, fill: Route | Quote) -> Bundle:
-        builder = add_fill(BundleBuilder(self.genesis), TRADER.address, fill, fill.amount_out)
-        return builder.build(TRADER, 0, 0, valid_until=VALID_HEIGHTS)
+    def build_fill(self, fill: Route | Quote, height: int = 0) -> Bundle:
+        return build_fill(self.genesis, TRADER.address, fill, fill.amount_out, 0, height)
 
     def sign_fill(self, fill: Route | Quote) -> SignedBundle:
         return sign_bundle(self.build_fill(fill), [TRADER])

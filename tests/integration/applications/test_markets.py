@@ -1,19 +1,31 @@
-"""The router and the rebalancing agent on the default devnet."""
+"""The router, the solver and the rebalancing agent on the default devnet."""
 
 from __future__ import annotations
 
 import signal
 import subprocess
 import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+import trio
+from msgspec.structs import replace
 
-from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.api.errors import ErrorCode
 from sequencer.sdk import Account, BundleBuilder, Client, operation
+from sequencer.sdk.errors import RejectedError, ResponseError
+from sequencer.sdk.routing import Holding, Order, Quote, build_fill
+from sequencer.sdk.solver_client import SolverClient
+from sequencer.types.bundle import Bundle
+from sequencer.types.outcome import Status
+from sequencer.vm import make_balance_key
 from tests.support.agent_launcher import OWNER, POLICY
 from tests.support.devnet import DevnetProcess
+from tests.support.repository import load_snippets
 
+GUIDE = load_snippets("markets.md")
 KILL_POINTS = [
     *(f"response {occurrence}" for occurrence in range(1, 10)),
     "sent 1",
@@ -27,7 +39,74 @@ def test_route_example_fills_through_two_pools_and_with_a_solver(devnet: DevnetP
     assert (result["passed"], result["hops"], result["stale"]) == (True, 2, [0, 0])
 
 
-def test_rebalance_example_needs_two_bundles_despite_a_restart(devnet: DevnetProcess) -> None:
+@asynccontextmanager
+async def open_solver(devnet: DevnetProcess) -> AsyncIterator[tuple[Client, SolverClient, Account]]:
+    """Run the guide's solver with Bob's funds, and yield clients for the node and the solver, and Carol's account."""
+    async with Client(devnet.ready["validators"][0]["rpc"]) as client, trio.open_nursery() as nursery:
+        await client.fetch_genesis()
+        accounts = {each.name: Account(each.seed) for each in await client.get_dev_accounts()}
+        async with SolverClient(await GUIDE["start_solver"](nursery, client, accounts["bob"])) as solver:
+            yield client, solver, accounts["carol"]
+        nursery.cancel_scope.cancel()
+
+
+async def build_next(client: Client, trader: Account, quote: Quote | None, gap: int = 0) -> Bundle:
+    assert quote is not None
+    account = await client.get_account(trader.address)
+    return build_fill(client.genesis, trader.address, quote, 1, account.sequences[0] + gap, account.height)
+
+
+async def test_guide_trades_with_pools_and_with_a_solver_and_falls_back_if_it_declines(devnet: DevnetProcess) -> None:
+    class Generous(SolverClient):
+        async def quote(self, order: Order) -> Quote | None:
+            quote = await super().quote(order)
+            return quote and Quote(order, quote.solver, 2 * quote.amount_out)
+
+    async with open_solver(devnet) as (client, solver, trader), Generous(solver.url) as declining:
+        for each, legs in ((None, 5), (solver, 2), (declining, 5)):
+            receipt = await GUIDE["sell_gold"](client, trader, 1_000, each)
+            assert (receipt.status, len(receipt.leg_digests)) == (Status.COMMIT, legs)
+
+
+async def test_only_a_committed_fill_uses_up_the_limit_of_a_solver(devnet: DevnetProcess) -> None:
+    order, poor = Order(Holding("alpha", "gold"), Holding("alpha", "copper"), 30_000), Account(bytes([78]) * 32)
+    async with open_solver(devnet) as (client, solver, trader):
+        quote = await solver.quote(order)
+        for payer, gap, problem in ((poor, 0, "UNFUNDED"), (trader, 1, "sequence")):
+            bundle = await build_next(client, payer, quote, gap)
+            with pytest.raises(RejectedError, match=problem):
+                await solver.fill(bundle, payer.sign(bundle))
+        await client.pay(trader, poor.address, 10**6)
+        for payer, status, remaining in ((poor, Status.ABORT, quote), (trader, Status.COMMIT, None)):
+            bundle = await build_next(client, payer, quote)
+            await solver.fill(bundle, payer.sign(bundle))
+            assert (await client.wait_for_final(bundle.id)).status is status
+            assert await solver.quote(order) == remaining
+        await solver.fill(bundle, trader.sign(bundle))
+        assert await solver.quote(order) is None
+
+
+async def test_solver_answers_malformed_requests_with_an_error(devnet: DevnetProcess) -> None:
+    order = {"source_rollup": "a", "source_asset": "b", "target_rollup": "a", "target_asset": "c", "amount": "0"}
+    async with open_solver(devnet) as (client, solver, trader):
+        for method, parameters, code in (
+            ("solver_quote", order, ErrorCode.INVALID_PARAMS),
+            ("solver_fill", {"bundle": "0x00", "signature": bytes(64)}, ErrorCode.INVALID_PARAMS),
+            ("seq_status", {}, ErrorCode.METHOD_NOT_FOUND),
+        ):
+            with pytest.raises(ResponseError) as caught:
+                await solver.call(method, parameters)
+            assert caught.value.code == code
+        quote = await solver.quote(Order(GUIDE["GOLD"], GUIDE["COPPER"], 100))
+        with pytest.raises(RejectedError, match="legs"):
+            await solver.fill(replace(await build_next(client, trader, quote), payer=bytes(32), sequence=0), bytes(64))
+
+
+async def test_rebalance_example_needs_two_bundles_despite_a_restart_and_moved_pools(devnet: DevnetProcess) -> None:
+    async with open_solver(devnet) as (client, _, trader):
+        swap = operation("swap", "silver", "copper", 500_000, 1)
+        receipt = await client.transact(BundleBuilder(client.genesis).add_leg("beta", trader, [swap]), trader)
+        assert receipt.status is Status.COMMIT
     result = devnet.run_json("example", "rebalance")
     assert (result["passed"], result["bundles"]) == (True, 2)
 

@@ -5,13 +5,20 @@ from __future__ import annotations
 import json
 import signal
 from contextlib import aclosing
+from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
-from sequencer.sdk import Client
+from sequencer.examples.route import trade
+from sequencer.examples.session import ExampleSession
+from sequencer.examples.solver_server import SolverServer
+from sequencer.sdk import Account, Client
+from sequencer.sdk.routing import Holding, Order
+from sequencer.sdk.solver import Solver
+from sequencer.sdk.solver_client import SolverClient
 from tests.support.devnet import DevnetProcess, start_devnet
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
@@ -52,7 +59,23 @@ def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_pat
         second.stop(signal.SIGINT)
 
 
-def test_swap_and_guard_examples_pass_with_an_external_rollup(tmp_path: Path) -> None:
+async def exit_through_a_solver(url: str) -> list[int]:
+    """Sell gold on delta to a solver that pays on alpha, and return the changes to the trader's two balances."""
+    source, target = Holding("delta", "gold"), Holding("alpha", "gold")
+    async with Client(url) as client, trio.open_nursery() as nursery:
+        genesis = await client.fetch_genesis()
+        accounts = {each.name: Account(each.seed) for each in await client.get_dev_accounts()}
+        session = ExampleSession(client, accounts, print)
+        solver = Solver(genesis, session.bob, {(source, target): Fraction(99, 100)}, {target: 1_000})
+        async with SolverClient(await SolverServer(solver, client).start(nursery)) as remote:
+            quote = await remote.quote(Order(source, target, 1_000))
+            assert quote is not None
+            paid, received = await trade(session, quote, remote)
+        nursery.cancel_scope.cancel()
+    return [-paid, received]
+
+
+def test_examples_and_a_fast_exit_pass_with_an_external_rollup(tmp_path: Path) -> None:
     with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,beta,delta:executors=1") as devnet:
         executor = devnet.ready["executors"][0]["rpc"]
         swapped = devnet.run_json("example", "external_swap", "--rpc", executor)
@@ -60,6 +83,7 @@ def test_swap_and_guard_examples_pass_with_an_external_rollup(tmp_path: Path) ->
         guarded = devnet.run_json("example", "guard")
         assert guarded["passed"]
         assert guarded["aborted"].startswith("ABORT NO:delta:BELOW_MINIMUM")
+        assert trio.run(exit_through_a_solver, executor) == [-1_000, 990]
         devnet.stop(signal.SIGINT)
 
 

@@ -11,13 +11,25 @@ import pytest
 from msgspec.structs import replace
 
 from sequencer.errors import LocalError
-from sequencer.sdk.builder import BundleBuilder, operation
-from sequencer.sdk.routing import VALID_HEIGHTS, Holding, Order, Pool, Quote, add_fill, find_best_fill, find_route
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, operation
+from sequencer.sdk.routing import (
+    VALID_HEIGHTS,
+    Holding,
+    Order,
+    Pool,
+    Quote,
+    Route,
+    add_fill,
+    build_fill,
+    find_best_fill,
+    find_route,
+)
 from sequencer.sdk.solver import DeclinedError, Solver
 from sequencer.types.bundle import Bundle, OutputReference
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import Status
-from tests.support.execution import ALICE, BALANCE, BOB, CAROL, make_leg, transfer
+from tests.support.execution import ALICE, ALPHA, BALANCE, BOB, CAROL, make_leg, transfer
+from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, NodePair, no_verdict, yes_verdict
 from tests.support.markets import ASSETS, RIVAL, ROLLUPS, SOLVER, TRADER, Market
 
 SOURCE, TARGET = Holding("alpha", "A"), Holding("gamma", "C")
@@ -163,12 +175,16 @@ def make_unfair_bundles() -> dict[str, Bundle]:
             payout,
         ),
         "extra leg": (make_leg(1, theft, signer=BOB), payment, payout),
+        "leg that delays the outcome": (make_leg(2), payment, payout),
         "extra operation": (payment, replace(payout, operations=(*payout.operations, theft))),
     }
     return {name: replace(fair, legs=value) for name, value in legs.items()} | {
         "solver pays the fee": replace(fair, payer=BOB),
         "expired": replace(fair, valid_until=0),
-        "valid for too long": replace(fair, valid_until=VALID_HEIGHTS + 1),
+        "valid for too long": replace(fair, valid_until=2 * VALID_HEIGHTS),
+        "valid only later": replace(fair, valid_from=VALID_HEIGHTS),
+        "may wait for another bundle": replace(fair, no_wait=False),
+        "may wait too long for a verdict": replace(fair, decide_within=DEFAULT_DECIDE_WITHIN + 1),
         "other network": replace(fair, chain_id=bytes(32)),
     }
 
@@ -194,3 +210,55 @@ def test_solver_signs_only_after_the_trader_and_within_its_limit_per_window() ->
         solver.sign(second, TRADER.sign(second), 0)
     assert solver.quote(ORDER, VALID_HEIGHTS + 100) is None
     assert solver.quote(ORDER, VALID_HEIGHTS + 101) == Quote(ORDER, BOB, 2_000)
+
+
+def test_solver_whose_node_lags_a_few_blocks_signs() -> None:
+    market = Market([])
+    bundle = market.build_fill(Quote(ORDER, BOB, 2_000), height=103)
+    assert make_solver(market).sign(bundle, TRADER.sign(bundle), 100).bundle == bundle
+
+
+def test_quote_that_names_the_trader_as_its_solver_is_refused() -> None:
+    with pytest.raises(LocalError, match="solver"):
+        Market([]).build_fill(Quote(ORDER, ALICE, 2_000))
+
+
+def test_fill_is_inadmissible_after_a_fallback_with_the_same_sequence_number() -> None:
+    market = Market(POOLS)
+    withheld, fallback = (sign_best_fill(market, has_solver) for has_solver in (True, False))
+    assert [market.submit(each).status for each in (fallback, withheld)] == [Status.COMMIT, Status.INADMISSIBLE]
+
+
+@pytest.mark.parametrize("is_exit", [True, False])
+@pytest.mark.parametrize("verdict", ["YES", "NO", "TIMEOUT"])
+def test_fill_on_an_external_rollup_pays_both_sides_or_neither(is_exit: bool, verdict: str) -> None:
+    embedded, external = Holding("alpha", "USD"), Holding("delta", "USD")
+    order = Order(external, embedded, 1_000) if is_exit else Order(embedded, external, 1_000)
+    solver = Solver(EXTERNAL_GENESIS, SOLVER, {(order.source, order.target): Fraction(99, 100)}, {order.target: 1_000})
+    quote = solver.quote(order, 0)
+    assert quote is not None
+    bundle = solver.sign(fill := build_fill(EXTERNAL_GENESIS, ALICE, quote, 990, 0, 0), TRADER.sign(fill), 0).bundle
+    assert solver.quote(order, 0) is None
+    nodes = NodePair()
+    nodes.run(bundle)
+    assert nodes.validator.get_balance(ALPHA, ALICE) == BALANCE
+    if verdict == "TIMEOUT":
+        while nodes.validator.engine.get_pending(bundle.id):
+            nodes.run()
+    else:
+        nodes.run(yes_verdict(bundle) if verdict == "YES" else no_verdict(bundle))
+    (reason,) = nodes.validator.get_reasons()
+    assert reason.startswith("COMMIT" if verdict == "YES" else verdict)
+    source, target = (DELTA, ALPHA) if is_exit else (ALPHA, DELTA)
+    balances = [nodes.executor.get_balance(rollup, each) for rollup in (source, target) for each in (ALICE, BOB)]
+    assert balances == [BALANCE + change * (verdict == "YES") for change in (-1_000, 1_000, 990, -990)]
+
+
+@pytest.mark.parametrize("has_solver", [False, True])
+def test_fill_aborts_rather_than_wait_for_another_bundle_and_execute_late(has_solver: bool) -> None:
+    order = Order(Holding("alpha", "USD"), Holding("beta", "USD"), 1_000)
+    fill = Quote(order, BOB, 990) if has_solver else Route(order, ())
+    harness = ExternalHarness()
+    blocker = BundleBuilder(EXTERNAL_GENESIS).add_leg("alpha", ALICE, [transfer(CAROL, 1)]).add_leg("delta", ALICE, [])
+    block = harness.run(blocker.build(ALICE, 0, 0), build_fill(EXTERNAL_GENESIS, ALICE, fill, 990, 1, 0))
+    assert [result.reason or result.status.name for result in block.results] == ["PENDING", "CONTENDED"]
