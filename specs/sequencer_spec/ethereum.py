@@ -18,6 +18,7 @@ from sequencer_spec.types.primitives import Digest
 BASE_FEE = 10**9
 MAX_ITEM_GAS = 8_000_000
 MARKER_ADDRESS = (0xB0D1).to_bytes(20)
+PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 
 _UNSIGNED_FIELDS = {
@@ -85,6 +86,11 @@ class Transaction:
     def markers(self) -> list[tuple[bytes, ...]]:
         """The storage keys of each marker (A30)."""
         return [keys for address, keys in self.access_list if address == MARKER_ADDRESS]
+
+    @property
+    def plaintext_markers(self) -> list[tuple[bytes, ...]]:
+        """The storage keys of each plaintext marker (H5)."""
+        return [keys for address, keys in self.access_list if address == PLAINTEXT_MARKER_ADDRESS]
 
     def _encode(self, *suffix: int | None) -> bytes:
         body: bytes = rlp.encode([*(getattr(self, name) for name in _UNSIGNED_FIELDS[self.type]), *suffix])

@@ -37,6 +37,13 @@ class Tag(bytes, enum.Enum):
     STATE_KEY = b"ssq-skey"
     SNAPSHOT_CHUNK = b"ssq-snap"
     CLAIM = b"ssq-clam"
+    RECIPIENTS = b"ssq-rcpt"
+    ENCRYPTION_LABEL = b"ssq-labl"
+    PLAINTEXT_MARKER = b"ssq-mark"
+    PVSS_DEALING = b"ssq-deal"
+    PVSS_SHARE = b"ssq-shar"
+    PVSS_KEY = b"ssq-ekey"
+    PVSS_NONCE = b"ssq-nonc"
 
 
 def hash_tagged(tag: Tag, *parts: bytes | int) -> bytes:

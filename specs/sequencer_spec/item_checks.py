@@ -18,10 +18,11 @@ from sequencer_spec.types.attestation import (
 )
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
 from sequencer_spec.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis
 from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
-from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, RollupId
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, Digest, RollupId
 from sequencer_spec.types.staking import Accusation, L1Offence, Offence, Registration
 
 
@@ -38,20 +39,20 @@ def check(condition: object, reason: Reason) -> None:
         raise RejectedError(reason)
 
 
-def check_item(item: bytes, genesis: Genesis) -> CheckedItem:
-    """Return the decoded item, or the reason of the first check that it fails (A3)."""
+def check_item(item: bytes, genesis: Genesis, marker: Digest | None = None) -> CheckedItem:
+    """Return the decoded item, or the reason of the first check that it fails (A3). A plaintext has a `marker`."""
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
         check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
         check(item[1] in (1, 2, 3, 4, 5, 7, 8, 9), Reason.UNKNOWN_KIND)
-        return _check_array(decode_value(item), genesis)
+        return _check_array(decode_value(item), genesis, marker)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
     except RejectedError as error:
         return Rejection(error.reason)
 
 
-def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
+def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> CheckedItem:
     match value[0]:
         case 1:
             signed: SignedBundle = convert(value, SignedBundle)
@@ -79,7 +80,10 @@ def _check_array(value: Any, genesis: Genesis) -> CheckedItem:
             return accusation
         case _:
             _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
-            return check_transactions(raws, terms, genesis, EVM_VM)
+            bundle = check_transactions(raws, terms, genesis, EVM_VM)
+            markers = [(marker,)] if marker else []
+            check(all(leg.plaintext_markers == markers for leg in bundle.transactions), Reason.BAD_BINDING)
+            return bundle
 
 
 def _check_staking_argument(bundle: Bundle, genesis: Genesis) -> None:
@@ -130,7 +134,25 @@ def check_forced_item(item: bytes, genesis: Genesis) -> SignedBundle | EvmBundle
     checked = check_item(item, genesis)
     if isinstance(checked, EvmBundle) and sum(leg.gas for leg in checked.transactions) > inbox.MAX_FORCED_GAS:
         return Rejection(Reason.OVERSIZE)
+    if isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
+        return Rejection(Reason.UNKNOWN_KIND)
     assert isinstance(checked, SignedBundle | EvmBundle | Rejection)
+    return checked
+
+
+def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> CheckedItem:
+    """H5."""
+    if item[:2] not in (b"\x93\x01", b"\x93\x07"):
+        return Rejection(Reason.UNKNOWN_KIND)
+    checked = check_item(item, genesis, compute_plaintext_marker(encrypted))
+    if isinstance(checked, EvmBundle) and sum(leg.gas for leg in checked.transactions) > get_declared_gas(encrypted):
+        return Rejection(Reason.OVERSIZE)
+    if isinstance(checked, SignedBundle):
+        inner = checked.bundle
+        if inner.is_system or any(genesis.get_rollup(rollup).vm == ANVIL_VM for rollup in inner.rollups):
+            return Rejection(Reason.UNKNOWN_ROLLUP)
+        if (inner.payer, inner.channel, inner.sequence) != (encrypted.payer, encrypted.channel, encrypted.sequence):
+            return Rejection(Reason.BAD_BINDING)
     return checked
 
 
@@ -158,7 +180,9 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
     check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
-    if any(vms.get(leg.rollup) == ANVIL_VM for leg in bundle.legs):
+    if bundle.is_encrypted:
+        _check_encrypted_bundle(bundle.legs[0])
+    elif any(vms.get(leg.rollup) == ANVIL_VM for leg in bundle.legs):
         _check_envelope(bundle, genesis)
     else:
         for leg in bundle.legs:
@@ -186,6 +210,12 @@ def _check_system_item(bundle: Bundle) -> None:
     check(len(bundle.legs) == 1 and not bundle.deps and bundle.decide_within == 0, Reason.MALFORMED)
     check(leg.signer == bundle.payer and len(leg.operations) == 1 and leg.access is None, Reason.MALFORMED)
     check(all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions), Reason.MALFORMED)
+
+
+def _check_encrypted_bundle(leg: Leg) -> None:
+    """H4."""
+    convert(leg.operations[0].arguments, tuple[Annotated[int, Range(0, MAX_ITEM_GAS)]])
+    check(not leg.conditions and len(leg.entries) in (1, 2), Reason.MALFORMED)
 
 
 def _check_balance(bundle: Bundle) -> None:

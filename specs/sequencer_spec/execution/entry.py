@@ -46,6 +46,8 @@ class LogEntry:
     """Per rollup: an upper bound on the deadlines of the item and its ancestors."""
     is_forced: bool = False
     """Whether the item came from the L1 inbox, so that it pays no fee and ignores the limits on capacity (B8)."""
+    is_decrypted: bool = False
+    """Whether the item is a plaintext, whose sequence number its encrypted bundle has consumed (H8)."""
     is_deferred: bool = False
     """Whether the item was still undecided after its own position."""
     held_fee: int = 0

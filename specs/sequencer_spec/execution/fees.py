@@ -57,20 +57,23 @@ class FeeAccounts:
         values = b"".join(value for operation in operations for value in operation.arguments if type(value) is bytes)
         return self._prices.fee_per_state_byte * (len(values) + 320 * (len(operations) + len(nonces)))
 
-    def check_admission(self, bundle: Bundle, height: Height, held_fee: int) -> str:
-        """Return the reason why the bundle is inadmissible, or an empty string (A3)."""
+    def check_admission(self, bundle: Bundle, height: Height, held_fee: int, is_decrypted: bool = False) -> str:
+        """Return the reason why the bundle is inadmissible, or an empty string (A3, H8)."""
         expected = self.sequences.get((bundle.payer, bundle.channel), 0)
-        if bundle.sequence != expected:
+        if bundle.sequence != expected and not is_decrypted:
             return "SEQUENCE_USED" if bundle.sequence < expected else "SEQUENCE_GAP"
         if not bundle.valid_from <= height <= bundle.valid_until:
             return "NOT_YET_VALID" if height < bundle.valid_from else "EXPIRED"
         return "" if self.fee_balances.get(bundle.payer, 0) >= held_fee else "UNFUNDED"
 
-    def admit(self, bundle: Bundle, held_fee: int) -> None:
-        """Consume the sequence number and reserve the maximum fee (A6)."""
-        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
+    def admit(self, bundle: Bundle, held_fee: int, is_decrypted: bool = False) -> int:
+        """Reserve the maximum fee, consume the sequence number and return the growth of the state (A6, H8)."""
         self.fee_balances[bundle.payer] = self.fee_balances.get(bundle.payer, 0) - held_fee
         self.held += held_fee
+        if is_decrypted:
+            return 0
+        self.sequences[bundle.payer, bundle.channel] = bundle.sequence + 1
+        return 0 if bundle.sequence else CHANNEL_BYTES
 
     def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
@@ -122,4 +125,5 @@ def count_work(bundle: Bundle | None) -> int:
     sixteenths = sum(isinstance(argument, OutputReference) for argument in arguments)
     for leg in legs:
         sixteenths += 4 * len(leg.operations) + 4 * len(leg.conditions) + len(leg.access or ())
-    return 1 + sixteenths // 16
+    ciphertexts = legs[0].entries if bundle and bundle.is_encrypted else ()  # H4
+    return 1 + sixteenths // 16 + sum(map(len, ciphertexts)) // 128

@@ -24,10 +24,10 @@ from sequencer_spec.claims import ETHER, compute_sum_root
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.claims import Assignment, assign_claims
+from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_encrypted
 from sequencer_spec.execution.entry import LogEntry, find_parents
 from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
-    CHANNEL_BYTES,
     FeeAccounts,
     count_excess_bytes,
     count_prepaid_bytes,
@@ -43,6 +43,7 @@ from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
 from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking
 from sequencer_spec.execution.vm import BALANCE_VMS, BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.item_checks import check_plaintext
 from sequencer_spec.types.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
@@ -53,6 +54,7 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.item import CertifiedSegment, CheckedItem, SignedBundle, compute_item_id
@@ -102,7 +104,7 @@ class Interpreter:
         self.staking = Staking(genesis)
         self.inbox = Inbox()
         self.items: list[tuple[bytes, CheckedItem]] = []
-        """The items of the latest block, including the entries of its INBOX item (B4)."""
+        """The items of the latest block, including its plaintexts (H8) and the entries of its INBOX item (B4)."""
         self.claims: Assignment | None = None
         """The claims of the latest closing block."""
         self.bridge: State = {}
@@ -184,17 +186,55 @@ class Interpreter:
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
-    def apply_block(self, block: BlockPosition, items: Sequence[tuple[bytes, CheckedItem]]) -> list[ItemResult]:
-        """Apply a block, whose items are paired with the results of their stateless checks (A3)."""
+    def apply_block(
+        self, block: BlockPosition, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()
+    ) -> list[ItemResult]:
+        """Apply a block, whose items are paired with the results of their stateless checks (A3).
+
+        Raises `InvalidError` if the block needs decryption shares that `shares` lacks (H7).
+        """
         self.begin_block(block)
+        results = self.apply_items(items, self.admit_encrypted(items), shares)
+        self.end_block()
+        return results
+
+    def admit_encrypted(self, items: Sequence[tuple[bytes, CheckedItem]]) -> Decryption:
+        """Admit the encrypted bundles of the block that has begun. Without an EVM, the gas budget is full (H6)."""
+        decryption = Decryption((checked for _, checked in items), self.epochs.committees[self.epochs.current])
+        room = self.parameters.max_state_bytes - self.state_bytes
+        self.state_bytes += decryption.admit(self.accounts, self.height, self.parameters.evm_gas_burst, room)
+        return decryption
+
+    def check_plaintext(self, item: bytes, encrypted: Bundle) -> CheckedItem:
+        """Run the stateless checks of a plaintext (H5). A simulation with other signatures overrides this."""
+        return check_plaintext(item, encrypted, self.genesis)
+
+    def apply_items(
+        self, items: Sequence[tuple[bytes, CheckedItem]], decryption: Decryption, shares: Sequence[ValidatorShares]
+    ) -> list[ItemResult]:
+        """Apply the block's plaintexts, and then the items of its batches (H8, B4)."""
         results: list[ItemResult] = []
+        for encrypted, item, checked in decryption.decrypt(shares, self.check_plaintext):
+            results.append(result := self.apply_item(len(results), item, checked, is_decrypted=True))
+            encrypted.record_plaintext(result.reason if result.status is Status.INADMISSIBLE else "")
+        remaining = iter(decryption.bundles)
         for item, checked in items:
+            if is_encrypted(checked):
+                self.items.append((item, checked))
+                results.append(self._decide_encrypted(len(results), next(remaining)))
+                continue
             results.append(self.apply_item(len(results), item, checked))
             if isinstance(checked, CertifiedSegment) and results[-1].status is Status.COMMIT:
                 for entry in checked.items:
                     results.append(self.apply_item(len(results), *entry, is_forced=True))
-        self.end_block()
         return results
+
+    def _decide_encrypted(self, index: int, encrypted: EncryptedBundle) -> ItemResult:
+        """Record the outcome of an encrypted bundle, which has no receipt and publishes nothing (H9)."""
+        if encrypted.status is not Status.INADMISSIBLE:
+            entry = LogEntry(encrypted.bundle.id, index, self._block, {})
+            self._decide(entry, encrypted.status, encrypted.reason, encrypted.fee)
+        return ItemResult(index, encrypted.bundle.id, encrypted.status, encrypted.reason, encrypted.fee)
 
     def begin_block(self, block: BlockPosition) -> None:
         """Start the next block."""
@@ -232,7 +272,9 @@ class Interpreter:
             self.bridge["ether_claims"] = encode(compute_sum_root(self.claims.claims[ETHER]))
         return self.claims.root
 
-    def apply_item(self, index: int, item: bytes, checked: CheckedItem, is_forced: bool = False) -> ItemResult:
+    def apply_item(
+        self, index: int, item: bytes, checked: CheckedItem, is_forced: bool = False, is_decrypted: bool = False
+    ) -> ItemResult:
         """Apply the block's next item, decide whatever it makes decidable, and return its status at that point."""
         block = self._block
         item_id = compute_item_id(item, checked)
@@ -242,7 +284,9 @@ class Interpreter:
         if isinstance(checked, SignedBundle) and checked.bundle.is_system:
             return self._apply_system_item(block, index, checked.bundle, is_forced)
         if isinstance(checked, SignedBundle):
-            return self._apply_bundle(block, index, checked.bundle, is_forced)
+            bundle, access = checked.bundle, read_access(checked.bundle, self.rollups)
+            entry = LogEntry(item_id, index, block, access, bundle, is_forced=is_forced, is_decrypted=is_decrypted)
+            return self._apply_bundle(entry, bundle)
         if isinstance(checked, ListedEntry):
             return self._apply_entry(block, index, checked)
         if isinstance(checked, MessageDelivery):
@@ -275,7 +319,7 @@ class Interpreter:
         """Set the fee to withhold, and return why the bundle is inadmissible, if it is (A3, B8)."""
         entry.held_fee = 0 if entry.is_forced else self.accounts.compute_max_fee(bundle)
         height = U64_MAX if entry.is_forced and bundle.valid_from == U64_MAX else entry.block.height
-        rejection = self.accounts.check_admission(bundle, height, entry.held_fee)
+        rejection = self.accounts.check_admission(bundle, height, entry.held_fee, entry.is_decrypted)
         return rejection or self._check_room(entry, count_prepaid_bytes(bundle))
 
     def _apply_system_item(self, block: BlockPosition, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
@@ -283,9 +327,8 @@ class Interpreter:
         entry = LogEntry(bundle.id, index, block, {}, bundle, is_forced=is_forced)
         if rejection := self._check_payer(entry, bundle):
             return self._get_result(entry, rejection)
-        self.accounts.admit(bundle, entry.held_fee)
+        self.state_bytes += self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
-        self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
         reason, staking, balances, burned, exits = self._run_system_operation(block, bundle)
         growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
         growth += measure(self.bridge | exits) - measure(self.bridge)
@@ -342,22 +385,20 @@ class Interpreter:
         self._commit_system_change(staking, balances, burned, self._measure_system_growth(staking, balances, burned, 0))
         return ""
 
-    def _apply_bundle(self, block: BlockPosition, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
-        entry = LogEntry(bundle.id, index, block, read_access(bundle, self.rollups), bundle, is_forced=is_forced)
+    def _apply_bundle(self, entry: LogEntry, bundle: Bundle) -> ItemResult:
         rejection = self._check_payer(entry, bundle)
         self._link(entry)
         deposit = self._compute_key_fee(entry, self.blocking_heights) if _must_wait(entry) else 0
         embedded = [leg for leg in bundle.legs if leg.rollup not in self.rollups.external]
         deposit += self.accounts.compute_state_deposit(embedded) if _must_wait(entry) else 0
-        deposit *= not is_forced
+        deposit *= not entry.is_forced
         early_abort = self._find_early_abort(entry, bundle, deposit)
         if not rejection and not early_abort:
             entry.held_fee += deposit
             rejection = self._check_limits(entry) or self.messages.check_capacity(bundle, _must_wait(entry))
         if rejection:
             return self._get_result(entry, rejection)
-        self.accounts.admit(bundle, entry.held_fee)
-        self.state_bytes += CHANNEL_BYTES * (bundle.sequence == 0)
+        self.state_bytes += self.accounts.admit(bundle, entry.held_fee, entry.is_decrypted)
         self.messages.reserve(bundle)
         if early_abort:
             self._decide(entry, Status.ABORT, early_abort)
@@ -641,9 +682,8 @@ class Interpreter:
             growth += measure(writes[rollup]) - measure({key: state.get(key, 0) for key in writes[rollup]})
         return growth
 
-    def _decide(self, entry: LogEntry, status: Status, reason: str) -> None:
+    def _decide(self, entry: LogEntry, status: Status, reason: str, fee: int = 0) -> None:
         entry.status = status
-        fee = 0
         if entry.bundle is not None:
             heights = self.height - entry.block.height
             key_fee = self._compute_key_fee(entry, heights - FREE_HEIGHTS) if entry.is_deferred else 0

@@ -7,6 +7,7 @@ from typing import Annotated, NamedTuple, TypeAlias
 from sequencer_spec.encoding import U64, Range, encode
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Digest, Epoch, Height, Position, Signature, View
 from sequencer_spec.types.vote import Certificate
 
@@ -77,8 +78,9 @@ class Proposal:
 
 @dataclass(frozen=True)
 class FinalizedBlock:
-    """A finalized header and the batches that its cut adds, in execution order (O3)."""
+    """A finalized header, the batches that its cut adds in execution order (O3), and decryption shares (H10)."""
 
     header: BlockHeader
     finalization: Certificate | None
     batches: Annotated[tuple[Batch, ...], Range(0, 2_048)]
+    shares: Annotated[tuple[ValidatorShares, ...], Range(0, MAX_COMMITTEE_SIZE)] = ()

@@ -184,3 +184,9 @@ class Bundle:
     def is_system(self) -> bool:
         """Whether this is a system item (A27)."""
         return SYSTEM_NAMESPACE in self.rollups
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Whether this is an encrypted bundle (H4)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "decrypt" for each in leg.operations[:1])
