@@ -17,6 +17,7 @@ from sequencer.byzantine.forging_server import ForgingServer
 from sequencer.byzantine.forking_lane import ForkingLane
 from sequencer.byzantine.late_proposer import LateProposer
 from sequencer.byzantine.out_of_turn_proposer import OutOfTurnProposer
+from sequencer.byzantine.sandwiching_validator import SandwichingValidator
 from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
 from sequencer.byzantine.silent_leader import SilentLeader
 from sequencer.byzantine.stale_replayer import StaleReplayer
@@ -41,6 +42,7 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         ForkingLane,
         LateProposer,
         OutOfTurnProposer,
+        SandwichingValidator,
         SelectiveFinalizer,
         SilentLeader,
         StaleReplayer,

@@ -30,10 +30,14 @@ def example(
             "rebalance",
             "staking",
             "bridge",
+            "frontrun",
         ],
         Argument(metavar="NAME", help="Example to run."),
     ],
     url: RpcUrl = None,
+    swaps: Annotated[
+        int | None, Option(metavar="N", min=1, max=10_000, help="Encrypted swaps that frontrun sends (default 10).")
+    ] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Run an example against a devnet.
@@ -49,10 +53,14 @@ def example(
     rebalance      An agent restores a portfolio's target shares across a restart
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
+    frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     """
-    if name in ("staking", "bridge"):
+    if name != "frontrun":
+        reject_options("applies only to the example frontrun", swaps=swaps)
+    if name in ("staking", "bridge", "frontrun"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
-        raise Exit(import_module(f"sequencer.examples.{name}").main(as_json))
+        options = {} if swaps is None else {"swaps": swaps}
+        raise Exit(import_module(f"sequencer.examples.{name}").main(as_json, **options))
     url = resolve_url(url)
     module = import_module(f"sequencer.examples.{name}")
     raise Exit(module.main(url, as_json, find_executors(read_published() or {}, url)))

@@ -228,6 +228,10 @@ class Replica:
             self._step_loop.get_sync_timer(),
         )
 
+    def add_to_lane(self, item: ClientItem, now: Instant) -> None:
+        """Queue an item for the next batch without the mempool's checks. Only Byzantine behaviours do this."""
+        self._lanes.add_item(item.id, item.item_bytes, now)
+
     # Read-only queries
 
     @property

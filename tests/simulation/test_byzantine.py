@@ -26,7 +26,8 @@ def test_each_behaviour_has_a_module_of_the_same_name() -> None:
     shared = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - SUPPORT_MODULES
     simulated = {module.name for module in pkgutil.iter_modules(simulated_byzantine.__path__)} - SUPPORT_MODULES
     assert shared == set(VALIDATOR_BEHAVIOURS)
-    assert shared | simulated == {*BEHAVIOURS, "echoing_voter"}  # The simulator colludes through `conflicting_voter`.
+    # The simulator colludes through `conflicting_voter`, and a sandwich violates no invariant.
+    assert shared | simulated == {*BEHAVIOURS, "echoing_voter", "sandwiching_validator"}
     for name, behaviour in (BEHAVIOURS | VALIDATOR_BEHAVIOURS).items():
         assert behaviour.__module__.endswith(f".byzantine.{name}")
 

@@ -1,0 +1,177 @@
+"""Encrypted bundles stay secret until their order is final, so a sandwiching validator gains nothing from them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+import trio
+
+from p2p.memory import MemoryNetwork
+from p2p.protocols import ChannelName, TopicName
+from sequencer.cli.main import main
+from sequencer.crypto.pvss import POINT_BYTES, Ciphertext
+from sequencer.sdk.builder import BundleBuilder, operation
+from sequencer.sdk.client import Client
+from sequencer.types.batch import Batch, decode_payload
+from sequencer.types.block import Proposal
+from sequencer.types.bundle import Bundle
+from sequencer.types.encrypted_bundle import compute_label
+from sequencer.types.item import SignedBundle, check_item
+from sequencer.types.outcome import Status
+from sequencer.types.peer_messages import Channel, PeerMessage, decode_message
+from sequencer.types.share_allocation import allocate_shares
+from sequencer.types.vote import Vote, VoteKind
+from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.waiting import wait_until
+
+FULL = "full0"
+SECRET, PUBLIC = b"the content of an encrypted bundle", b"the content of a plain bundle"
+MAX_SECONDS = 60
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_H7_sandwiching_validator_gains_from_plain_swaps_and_from_none_of_100_encrypted_ones(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    status = main(["example", "frontrun", "--swaps", "100", "--json"])
+
+    result = json.loads(capsys.readouterr().out)
+    plain, encrypted = result["plain"], result["encrypted"]
+    assert 0 < plain["attacker_gain"] < plain["victim_loss"]
+    assert (encrypted["as_quoted"], encrypted["victim_loss"], encrypted["attacker_gain"]) == (100, 0, 0)
+    assert encrypted["attacks"] > 50  # It does not attack a swap that it first reads after executing it.
+    assert status == 0
+
+
+class Wiretap:
+    """Records all peer messages, gossip and proxied RPC traffic below any transport encryption."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.traffic: dict[str, list[bytes | bytearray]] = {"peers": [], "gossip": [], "rpc": []}
+        self.messages: list[PeerMessage] = []
+        self.view = 0
+        self.is_stalling = False
+        """Whether finalize votes are lost. Blocks are then still proposed and notarized."""
+        send, publish = MemoryNetwork.send, MemoryNetwork.publish
+
+        def tap_send(network: MemoryNetwork, name: str, channel: ChannelName, payload: bytes) -> bool:
+            message = decode_message(payload, Channel.VOTES if channel == "votes" else Channel.DATA)
+            self.traffic["peers"].append(payload)
+            self.messages.append(message)
+            if isinstance(message, Proposal):
+                self.view = max(self.view, message.header.view)
+            is_lost = self.is_stalling and isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
+            return is_lost or send(network, name, channel, payload)
+
+        def tap_publish(network: MemoryNetwork, data: bytes, topic: TopicName = "items") -> bool:
+            self.traffic["gossip"].append(data)
+            return publish(network, data, topic)
+
+        monkeypatch.setattr(MemoryNetwork, "send", tap_send)
+        monkeypatch.setattr(MemoryNetwork, "publish", tap_publish)
+
+    async def wait_for_views(self, count: int) -> None:
+        view = self.view + count
+        await wait_until(lambda: self.view >= view)
+
+    async def start_proxy(self, nursery: trio.Nursery, url: str) -> str:
+        """Return the URL of a recording proxy for an RPC server."""
+
+        async def copy(source: trio.SocketStream, target: trio.SocketStream) -> None:
+            self.traffic["rpc"].append(recorded := bytearray())
+            async for data in source:
+                recorded += data
+                await target.send_all(data)
+            await target.send_eof()
+
+        async def serve(client: trio.SocketStream) -> None:
+            server = await trio.open_tcp_stream("127.0.0.1", urlsplit(url).port or 0)
+            async with server, trio.open_nursery() as copies:
+                copies.start_soon(copy, client, server)
+                copies.start_soon(copy, server, client)
+
+        (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
+        return f"http://127.0.0.1:{listener.socket.getsockname()[1]}"
+
+    def find(self, cluster: NodeCluster, needles: Iterable[bytes]) -> set[str]:
+        """Return the kinds of traffic and the nodes' homes that contain one of the needles, raw or in hex."""
+        places = dict(self.traffic)
+        for name in cluster.nodes:
+            places[name] = [path.read_bytes() for path in cluster.get_home(name).rglob("*") if path.is_file()]
+        forms = [form for needle in needles for form in (needle, needle.hex().encode())]
+        return {name for name, parts in places.items() if any(form in part for part in parts for form in forms)}
+
+    def list_notarized(self, cluster: NodeCluster) -> list[Bundle]:
+        """Return the bundles whose batches are in a block that a validator has voted to finalize."""
+        voted = {each.digest for each in self.messages if isinstance(each, Vote) and each.kind is VoteKind.FINALIZE}
+        headers = [each.header for each in self.messages if isinstance(each, Proposal)]
+        tips = {(lane, tip.position) for each in headers if each.digest in voted for lane, tip in enumerate(each.cut)}
+        items = {
+            item
+            for each in self.messages
+            if isinstance(each, Batch)
+            and any(lane == each.header.lane and top >= each.header.position for lane, top in tips)
+            for item in decode_payload(each.payload)
+        }
+        checked = [check_item(item, cluster.genesis.item_rules, lambda *_: True) for item in items]
+        return [each.bundle for each in checked if isinstance(each, SignedBundle)]
+
+
+def compute_shares(cluster: NodeCluster, bundle: Bundle) -> list[bytes]:
+    """Return the curve point of each validator's decryption share, using the keys in its home."""
+    allocation = allocate_shares(cluster.genesis.committee)
+    assert allocation is not None
+    ciphertext = Ciphertext.verify(bundle.legs[0].entries[0], compute_label(bundle, 0), allocation.recipients)
+    assert ciphertext is not None
+    keys = [cluster.nodes[name].home.keys.key_sets[0].to_private_keys().decryption_key for name in NAMES]
+    return [ciphertext.create_share(index, key or b"")[:POINT_BYTES] for index, key in enumerate(keys)]
+
+
+async def test_H7_no_plaintext_or_share_is_on_the_wire_or_on_disk_until_the_block_is_final(
+    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tap, cluster = Wiretap(monkeypatch), NodeCluster(tmp_path, nursery, rollups="gamma")
+    await cluster.start()
+    await cluster.start_full_node(FULL)
+    await cluster.wait_for_height(2, *NAMES, FULL)
+    addresses = cluster.nodes[FULL].addresses
+    assert addresses is not None
+    url = await tap.start_proxy(nursery, addresses.rpc)
+    statuses = []
+
+    async def send(payer: str, value: bytes) -> None:
+        account = cluster.accounts[payer]
+        builder = BundleBuilder(cluster.genesis).add_leg("gamma", account, [operation("set", f"kv/{payer}", value)])
+        async with Client(url, cluster.genesis) as client:
+            statuses.append((await client.transact(builder, account, encrypt=value == SECRET)).status)
+
+    with trio.fail_after(MAX_SECONDS):
+        async with trio.open_nursery() as senders:
+            tap.is_stalling = True
+            senders.start_soon(send, "alice", SECRET)
+            senders.start_soon(send, "bob", PUBLIC)
+            while len(tap.list_notarized(cluster)) < 2:
+                await tap.wait_for_views(1)
+            await tap.wait_for_views(len(NAMES))
+            (encrypted,) = (each for each in tap.list_notarized(cluster) if each.is_encrypted)
+            shares = compute_shares(cluster, encrypted)
+
+            everywhere = {"peers", "gossip", "rpc", *NAMES}
+            assert tap.find(cluster, [PUBLIC]) >= everywhere
+            assert tap.find(cluster, encrypted.legs[0].entries[:1]) >= everywhere
+            assert tap.find(cluster, [SECRET, *shares]) == set()
+            assert not statuses
+            tap.is_stalling = False
+
+    assert statuses == [Status.COMMIT] * 2
+    assert tap.find(cluster, shares) >= {"peers", FULL}
+    async with Client(url, cluster.genesis) as client:
+        assert (await client.get_state_proof("state", rollup="gamma", key="kv/alice")).value == SECRET
+    assert "rpc" in tap.find(cluster, [SECRET])
+    nursery.cancel_scope.cancel()
