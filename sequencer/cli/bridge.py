@@ -374,8 +374,8 @@ def _run(
     """Run `action` and print its result. With a genesis file or a devnet, no node has to answer."""
     import trio
 
+    from sequencer.genesis_file import read_genesis
     from sequencer.light import TrustedEpoch
-    from sequencer.node.home import read_genesis
     from sequencer.sdk.bridge import Bridge, L1Client
     from sequencer.sdk.client import Client
 

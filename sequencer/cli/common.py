@@ -7,17 +7,14 @@ import os
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 from typer import Option
 
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.devnet.ready import read_published
-from sequencer.errors import DecodeError, InvariantViolation, LocalError, SequencerError, VerificationError
-
-if TYPE_CHECKING:
-    from sequencer.types.genesis import Genesis
+from sequencer.errors import InvariantViolation, LocalError, SequencerError, VerificationError
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 
@@ -167,16 +164,6 @@ def read_file(path: Path, max_bytes: int) -> bytes:
     if len(data) > max_bytes:
         raise CommandError(f"{path}: file exceeds {max_bytes} bytes", "invalid_file")
     return data
-
-
-def read_genesis(path: Path) -> Genesis:
-    """Read a genesis file, or raise `CommandError`."""
-    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
-
-    try:
-        return Genesis.from_bytes(read_file(path, MAX_GENESIS_BYTES))
-    except DecodeError as error:
-        raise CommandError(f"{path}: invalid genesis: {error}", "invalid_genesis") from None
 
 
 def resolve_url(url: str | None) -> str:

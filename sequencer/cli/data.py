@@ -76,13 +76,13 @@ def follow(
     """
     import trio
 
+    from sequencer.genesis_file import read_genesis
     from sequencer.light import TrustedEpoch
     from sequencer.sdk.client import Client
-    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 
     if until is not None and until < start:
         raise CommandError(f"--until {until}: must be at least --from ({start})")
-    trusted = None if genesis is None else Genesis.from_bytes(read_file(genesis, MAX_GENESIS_BYTES))
+    trusted = None if genesis is None else read_genesis(genesis)
 
     async def run() -> None:
         async with Client(

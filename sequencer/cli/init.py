@@ -230,9 +230,10 @@ def _init_node(
 
     from sequencer.devnet.configs import choose_listen_address
     from sequencer.devnet.network import make_full_node_keys, make_validator_keys
+    from sequencer.genesis_file import read_genesis
     from sequencer.node.config import NodeConfig
     from sequencer.node.config_file import override
-    from sequencer.node.home import compute_peer_ids, read_genesis, write_home
+    from sequencer.node.home import compute_peer_ids, write_home
 
     genesis = read_genesis(genesis_file)
     validators = [validator.name for validator in genesis.validators]

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Option
 
-from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node, read_genesis, resolve_url
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node, resolve_url
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
@@ -91,6 +91,7 @@ def list_evidence(error: ForkError) -> list[dict[str, str]]:
 def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -> Iterator[LightClient]:
     """Bring the saved state up to date with a node, and yield its light client. The evidence of a fork is saved."""
     from sequencer.api.encoding import read_hex
+    from sequencer.genesis_file import read_genesis
     from sequencer.light import ForkError
     from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
 

@@ -16,7 +16,6 @@ from sequencer.cli.common import (
     JsonFlag,
     RpcUrl,
     call_node,
-    read_genesis,
     require_known,
 )
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node
@@ -177,6 +176,7 @@ def verify(
     """
     from sequencer.api.encoding import read_hex
     from sequencer.cli.verification import OfflineVerifier, verify_path
+    from sequencer.genesis_file import read_genesis
 
     verifier = OfflineVerifier(read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded)
     try:

@@ -25,7 +25,8 @@ import hashlib
 import json
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
@@ -33,7 +34,8 @@ from p2p.addresses import HostPort, compute_peer_id
 from p2p.errors import ConfigurationError
 from sequencer.api.results import DevAccount
 from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.errors import DecodeError, LocalError
+from sequencer.errors import LocalError
+from sequencer.genesis_file import read_genesis
 from sequencer.keys import read_key, write_key
 from sequencer.node.config import NodeConfig, Role
 from sequencer.node.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
@@ -220,18 +222,6 @@ def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
     return {role: HostPort(first.host, port) for role, port in zip(VALIDATOR_HOSTS, ports, strict=True)}
 
 
-def read_genesis(path: Path) -> Genesis:
-    """Read a genesis file, raising `LocalError` if it is unreadable or invalid."""
-    try:
-        return Genesis.from_bytes(_read(path))
-    except DecodeError as error:
-        raise LocalError(
-            f"{path} is not a valid genesis ({error}); if another version of sequencer created it, "
-            "run that version or create a new network in an empty directory",
-            check="genesis.format",
-        ) from None
-
-
 def read_config(home: Path) -> tuple[NodeConfig, Genesis]:
     """Read a home's settings and genesis, and check them against each other.
 
@@ -254,7 +244,8 @@ def _read_config_file(home: Path) -> bytes:
 
 
 def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
-    genesis = read_genesis(home / GENESIS_FILE)
+    with _reading(home / GENESIS_FILE):
+        genesis = read_genesis(home / GENESIS_FILE)
     found, expected = f"0x{genesis.chain_id.hex()}", _read(home / CHAIN_ID_FILE).decode(errors="replace").strip()
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
@@ -313,13 +304,20 @@ def _write_json(path: Path, value: object) -> None:
 
 
 def _read(path: Path) -> bytes:
+    with _reading(path):
+        return path.read_bytes()
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[None]:
+    """Refuse a file that could block or exhaust the reader, and report a failed read as `LocalError`."""
     try:
         status = path.stat()
         if not stat.S_ISREG(status.st_mode):
             raise LocalError(f"{path} is not a regular file")
         if status.st_size > MAX_FILE_BYTES:
             raise LocalError(f"{path} is larger than {MAX_FILE_BYTES} bytes")
-        return path.read_bytes()
+        yield
     except OSError as error:
         raise LocalError(f"{path} cannot be read: {error.strerror}") from None
 

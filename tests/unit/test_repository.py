@@ -21,6 +21,7 @@ IO_PACKAGES = {
     "conformance",
     "devnet",
     "examples",
+    "genesis_file.py",
     "keys.py",
     "node",
     "plugins.py",

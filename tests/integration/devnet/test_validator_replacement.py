@@ -16,8 +16,8 @@ import pytest
 
 from sequencer.devnet.api import Devnet, wait_until
 from sequencer.devnet.ports import find_free_addresses
+from sequencer.genesis_file import read_genesis
 from sequencer.keys import read_key
-from sequencer.node.home import read_genesis
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.bundle import MAX_CHANNEL
 
