@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import TypeVar
 
 from sequencer.byzantine.host import BoundedDict, Host
@@ -188,6 +189,18 @@ class RewritingLeader(Behaviour):
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
         """Return the header to propose instead of `header`. `parent` is None if its proposal was never received."""
         return header
+
+
+def make_child_header(parent: BlockHeader) -> BlockHeader:
+    """Return a header that extends `parent` in the next view and orders nothing new."""
+    return replace(
+        parent,
+        view=parent.view + 1,
+        height=parent.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=parent.time_ms + 1,
+    )
 
 
 def get_own_proposal(effect: Effect) -> Proposal | None:

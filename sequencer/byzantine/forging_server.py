@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour, make_child_header
 from sequencer.types.batch import Batch, encode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.effects import Effect, Send
@@ -98,14 +98,7 @@ class ForgingServer(Behaviour):
 
     def _fabricate_block(self, parent: BlockHeader) -> FinalizedBlock:
         """Return a child of `parent` whose finalization repeats this validator's signature for every signer."""
-        header = replace(
-            parent,
-            view=parent.view + 1,
-            height=parent.height + 1,
-            parent_view=parent.view,
-            parent_digest=parent.digest,
-            time_ms=parent.time_ms + 1,
-        )
+        header = make_child_header(parent)
         own = self.sign(SignatureKind.FINALIZE, header.view, header.digest)
         signers = tuple(range(self.committee.size))
         proof = Certificate(

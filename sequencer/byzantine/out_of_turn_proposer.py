@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
-from sequencer.byzantine.behaviour import Behaviour
+from sequencer.byzantine.behaviour import Behaviour, make_child_header
 from sequencer.byzantine.host import SECOND
 from sequencer.types.block import BlockHeader, Proposal
 from sequencer.types.events import Event, MessageReceived
@@ -34,13 +32,6 @@ class OutOfTurnProposer(Behaviour):
         return True
 
     def _propose_child(self, parent: BlockHeader) -> None:
-        header = replace(
-            parent,
-            view=parent.view + 1,
-            height=parent.height + 1,
-            parent_view=parent.view,
-            parent_digest=parent.digest,
-            time_ms=parent.time_ms + 1,
-        )
+        header = make_child_header(parent)
         for peer in self.peers:
             self.send(peer, self.make_proposal(header, ()), self.rng.randint(0, SECOND // 4))
