@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from functools import cache
 from typing import Annotated
 
 import typer
+from typer.core import TyperGroup
 
 from sequencer import __version__
 from sequencer.cli import (
@@ -83,6 +85,12 @@ def root(
         raise typer.Exit(ExitCode.ERROR)
 
 
+@cache
+def build_command() -> TyperGroup:
+    """Build the parsers of all commands. This is slow enough to matter to a process that calls `main` repeatedly."""
+    return typer.main.get_group(app)
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command and return its exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
@@ -92,7 +100,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     def invoke() -> None:
         # Calling `app()` would apply typer's own exit codes and error format.
-        command = typer.main.get_command(app)
+        command = build_command()
         with command.make_context("sequencer", list(arguments)) as context:
             command.invoke(context)
 

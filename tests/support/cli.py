@@ -6,11 +6,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from typer.core import TyperGroup
-from typer.main import get_command
 
-from sequencer.cli.main import app
+from sequencer.cli.main import build_command
 
-ROOT_COMMAND = get_command(app)
+ROOT_COMMAND = build_command()
 
 
 def list_commands(command: object = ROOT_COMMAND, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -23,9 +22,10 @@ def list_commands(command: object = ROOT_COMMAND, path: tuple[str, ...] = ()) ->
 
 def parse_arguments(arguments: Sequence[str]) -> dict[str, Any]:
     """Return a command line's parameters. Raise `typer.TyperException` if it is invalid, or `typer.Exit` for help."""
-    command, rest = ROOT_COMMAND, list(arguments)
+    command: Any = ROOT_COMMAND
+    rest = list(arguments)
     while isinstance(command, TyperGroup) and rest and not rest[0].startswith("-"):
         _, child, rest = command.resolve_command(command.context_class(command), rest)
         assert child is not None
         command = child
-    return command.make_context("sequencer", rest).params
+    return dict(command.make_context("sequencer", rest).params)
