@@ -1,9 +1,11 @@
-"""Hide the user's keys and trusted state, and make skipped tests fail in CI, where all tools must be installed."""
+"""Order the tests, hide the user's keys and trusted state, and make skipped tests fail in CI, which has all tools."""
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
+from collections import Counter
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -11,6 +13,25 @@ import pytest
 from sequencer import keys
 from sequencer.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector from rescanning the modules and tests, which stay alive until the end."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(10_000)
+        gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Start with the files that have the most slow tests, so that no worker is left running one of them alone."""
+    slow_tests = Counter(item.path for item in items if item.get_closest_marker("slow"))
+    items.sort(key=lambda item: -slow_tests[item.path])
 
 
 @pytest.hookimpl(wrapper=True)

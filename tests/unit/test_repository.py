@@ -88,7 +88,8 @@ def test_tests_never_sleep_in_real_time() -> None:
     sleeps = [
         f"{path}:{node.lineno}"
         for path in get_sources("tests")
-        for node in walk_real_time(ast.parse(path.read_text()))
+        if "sleep" in (source := path.read_text())
+        for node in walk_real_time(ast.parse(source))
         if isinstance(node, ast.Call) and ast.unparse(node.func).split(".")[-1] in ("sleep", "sleep_until")
     ]
     assert sleeps == []
