@@ -6,7 +6,8 @@ to one batch per block. The result depends only on finalized blocks, so all vali
 agree on it.
 
 Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
-is allowed some duplicates.
+is allowed some duplicates. System items count as relayed too, and an encrypted bundle that found no room in its block
+counts as a duplicate.
 
 An item is a log entry, and it is inadmissible if it fails validation after ordering. An executor certificate is a
 result signed by the nodes that run a rollup.
@@ -41,9 +42,9 @@ class ItemClass(enum.IntEnum):
     REJECTED = 1
     """The item had no effect and paid no fee."""
     RELAYED = 2
-    """A certificate or delivery that took effect."""
+    """A certificate, delivery or system item that took effect."""
     DUPLICATE = 3
-    """A certificate or delivery made redundant by an earlier item."""
+    """A certificate or delivery made redundant by an earlier item, or an encrypted bundle displaced by one."""
 
 
 class SpamWindow:

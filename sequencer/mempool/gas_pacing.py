@@ -3,14 +3,17 @@
 A transaction that is ordered while the budget is spent has no effect and counts as spam against its lane (L9). The gas
 that a transaction needs is unknown until it runs, and its gas limit is a poor estimate because unused gas is free. The
 pacer therefore scales the limits by the fraction that recent transactions really used. Both amounts exclude the
-intrinsic gas, which every transaction spends.
+intrinsic gas, which every transaction spends. The declared gas of an encrypted bundle counts in full, because a block
+sets all of it aside (H6).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from sequencer.types.encrypted_bundle import get_declared_gas
 from sequencer.types.evm_bundle import EvmBundle
+from sequencer.types.item import ClientItem
 
 PRIOR_GAS = 1_000_000
 """Counts as declared and used, so that the estimate equals the gas limit until much gas has been left unused."""
@@ -25,15 +28,18 @@ class GasPacer:
 
     def __init__(self, committee_size: int) -> None:
         self.committee_size = committee_size
-        self._backlog_intrinsic = 0
+        self._backlog_certain = 0
         self._backlog_declared = 0
         self._recently_declared = 0
         self._recently_used = 0
 
-    def add_backlog(self, bundle: EvmBundle, count: int) -> None:
+    def add_backlog(self, bundle: ClientItem, count: int) -> None:
         """Record that a bundle has entered the backlog (`count` is 1) or left it (-1)."""
-        self._backlog_intrinsic += count * bundle.intrinsic_gas
-        self._backlog_declared += count * (bundle.gas - bundle.intrinsic_gas)
+        if isinstance(bundle, EvmBundle):
+            self._backlog_certain += count * bundle.intrinsic_gas
+            self._backlog_declared += count * (bundle.gas - bundle.intrinsic_gas)
+        else:
+            self._backlog_certain += count * get_declared_gas(bundle.bundle)
 
     def on_executed(self, usage: Iterable[tuple[EvmBundle, int]], available_gas: int) -> None:
         """Learn from the gas that the backlog's bundles used in a block. A spent budget discards what was learned."""
@@ -50,5 +56,5 @@ class GasPacer:
         """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""
         declared = PRIOR_GAS + self._recently_declared
         used = min(declared, PRIOR_GAS + SAFETY_FACTOR * self._recently_used)
-        expected = self._backlog_intrinsic + self._backlog_declared * used // declared
+        expected = self._backlog_certain + self._backlog_declared * used // declared
         return expected * self.committee_size < available_gas

@@ -18,6 +18,7 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
+from sequencer.mempool.decryption_pacing import DecryptionPacer
 from sequencer.mempool.evm_index import EvmIndex
 from sequencer.mempool.gas_pacing import GasPacer
 from sequencer.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
@@ -38,6 +39,7 @@ from sequencer.mempool.tables import (
 from sequencer.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.effects import OutputQueue, PublishItems, RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK, get_declared_gas
 from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.types.outcome import Reason, Rejection
@@ -163,6 +165,7 @@ class Mempool:
         self._by_height = TimerQueue()
         self._by_timestamp = TimerQueue()
         self._pacer = GasPacer(committee_size)
+        self._decryption_pacer = DecryptionPacer(committee_size)
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
         self.evm_index = EvmIndex()
@@ -333,16 +336,24 @@ class Mempool:
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
             keys |= dict.fromkeys(entry.channels)
-        for key in list(self._queues.awaiting_gas):
-            if not self._pacer.admits(self._accounts.available_gas):
-                break
-            self._promote(key, now)
+        self._serve_paced(now)
         for key in keys:
             if key in self._channels:
                 self._promote(key, now)
                 self._evict(self._queues.find_far_ahead(key))
         self._evict(self._queues.find_aged(now.mono_ms))
         self._gossip_if_left_out(bool(own_delivered), now)
+
+    def _serve_paced(self, now: Instant) -> None:
+        """Give the channels that wait for a pacer their turns."""
+        for key in list(self._queues.awaiting_gas):
+            if not self._pacer.admits(self._accounts.available_gas):
+                break
+            self._promote(key, now)
+        for key in list(self._queues.awaiting_decryption):
+            if not self._decryption_pacer.admits():
+                break
+            self._promote(key, now)
 
     def _is_expired(self, signed: ClientItem, height: Height) -> bool:
         if isinstance(signed, EvmBundle):
@@ -396,8 +407,10 @@ class Mempool:
         own_index: ValidatorIndex | None,
         accounts: AccountState,
         add_to_lane: AddToLane | None,
+        encrypted_per_block: int = MAX_ENCRYPTED_PER_BLOCK,
     ) -> None:
         """Switch to the state and lane of a snapshot or of a new epoch. Call `resume` next."""
+        self._decryption_pacer.rebind(committee_size, encrypted_per_block)
         self._committee_size = self._pacer.committee_size = committee_size
         self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
 
@@ -495,7 +508,7 @@ class Mempool:
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
-        entry.include_ms = min(entry.include_ms, now.mono_ms)
+        entry.include_ms, entry.rank_delay_ms = min(entry.include_ms, now.mono_ms), 0
         self._promote(entry.nonces[0][0], now)
         if self._add_to_lane is None and entry.gossip_ms is not None:
             entry.is_gossiped = False
@@ -538,8 +551,14 @@ class Mempool:
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
         window = self.gossip_window if is_gossiped else self.client_window
-        pacer = self._pacer if isinstance(signed, EvmBundle) else None
-        return MempoolEntry(signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer)
+        pacer, decryption_pacer = None, None
+        if isinstance(signed, EvmBundle):
+            pacer = self._pacer
+        elif signed.bundle.is_encrypted:
+            pacer, decryption_pacer = self._pacer if get_declared_gas(signed.bundle) else None, self._decryption_pacer
+        return MempoolEntry(
+            signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer, decryption_pacer, delay_ms
+        )
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
@@ -584,6 +603,10 @@ class Mempool:
         return others
 
     def _try_add_to_lane(self, key: ChannelKey, entry: MempoolEntry, now: Instant) -> bool:
+        if entry.rank_delay_ms and entry.include_ms < entry.ready_ms + entry.rank_delay_ms:
+            # Every validator unparks it after the same block, so the ranks must take their turns from there (O7).
+            entry.include_ms = entry.ready_ms + entry.rank_delay_ms
+            self._add_timer(self._by_time, entry.include_ms, entry)
         is_open = self._accounts.height + 1 >= entry.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False

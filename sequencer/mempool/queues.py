@@ -28,7 +28,7 @@ MAX_AGE_MS = 120_000
 MAX_SUCCESSORS = 16
 """How far a sequence number may be ahead of the first one that is not ready."""
 MAX_EVM_SUCCESSORS = 64
-"""The same for Ethereum transactions, counted from the first missing nonce. It equals geth's default."""
+"""The same for paced transactions, counted from the first missing nonce. It equals geth's default."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 
@@ -65,8 +65,25 @@ def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue
     return any(first > max(queues[key].slots, default=first) for key, first in entry.channels.items())
 
 
+def _follows_other_kind(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether exactly one of the entry and its pending predecessor is encrypted (O11).
+
+    A block admits its encrypted bundles first, and may have no room for them, so the two must not share a block.
+    """
+    key, sequence = entry.nonces[0]
+    for predecessor in queues[key].slots.get(sequence - 1, ()):
+        if predecessor.decryption_pacer is not entry.decryption_pacer:
+            return True
+    return False
+
+
+def _may_wait(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether `unpark` must check the entry even if it has all its predecessors."""
+    return entry.is_paced or _follows_other_kind(entry, queues)
+
+
 def _get_max_successors(entry: MempoolEntry) -> int:
-    return MAX_EVM_SUCCESSORS if entry.gas else MAX_SUCCESSORS
+    return MAX_EVM_SUCCESSORS if entry.is_paced else MAX_SUCCESSORS
 
 
 class TransactionQueues:
@@ -80,6 +97,8 @@ class TransactionQueues:
         """Channels whose next parked transaction waits only for the admission window, in service order."""
         self.awaiting_gas: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction waits for the gas budget, in service order."""
+        self.awaiting_decryption: dict[ChannelKey, None] = {}
+        """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
         self._bytes = PayerTotals()
@@ -94,7 +113,7 @@ class TransactionQueues:
         for key, sequence in entry.nonces:
             queue = queues[key]
             # The gas budget parks Ethereum transactions routinely, and their clients do not retry.
-            awaited = queue.first_missing if entry.gas else queue.first_unready
+            awaited = queue.first_missing if entry.is_paced or key in self.awaiting_decryption else queue.first_unready
             if sequence - awaited > _get_max_successors(entry):
                 ahead = f"is more than {_get_max_successors(entry)} ahead of the awaited number {awaited}"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", f"{ahead}; send that first")
@@ -108,13 +127,14 @@ class TransactionQueues:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
-        if (
-            entry.gas
-            and self.awaiting_gas
-            and self.is_full_for(entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2)
+        lacks_gas = entry.pacer is not None and bool(self.awaiting_gas)
+        lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
+        if (lacks_gas or lacks_decryption) and self.is_full_for(
+            entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2
         ):
-            # Waiting for gas does not close the admission window, so nothing else would slow these clients down.
-            return Rejection(Reason.QUEUE_FULL, "item", "too many transactions wait for gas; retry later")
+            # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
+            resource = "gas" if lacks_gas else "decryption"
+            return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
         return None
 
     def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
@@ -132,7 +152,7 @@ class TransactionQueues:
             for conflict in slot:
                 conflicts[conflict.id] = conflict
             slot.append(entry)
-        if (entry.stage is EntryStage.HELD and entry.gas) or not has_predecessors(entry, queues):
+        if (entry.stage is EntryStage.HELD and _may_wait(entry, queues)) or not has_predecessors(entry, queues):
             self._park(entry)
         else:
             self._rewind(entry)
@@ -166,9 +186,10 @@ class TransactionQueues:
     def _stop_waiting(self, key: ChannelKey) -> None:
         self.throttled.pop(key, None)
         self.awaiting_gas.pop(key, None)
+        self.awaiting_decryption.pop(key, None)
 
     def _waits_for_capacity(self, key: ChannelKey) -> bool:
-        return key in self.awaiting_gas or key in self.throttled
+        return key in self.awaiting_gas or key in self.throttled or key in self.awaiting_decryption
 
     def _rewind(self, entry: MempoolEntry) -> None:
         for key, sequence in entry.channels.items():
@@ -207,9 +228,7 @@ class TransactionQueues:
             if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
                 if not has_predecessors(newest, self.channels):
                     break
-                lacks_gas = newest.pacer is not None and not newest.pacer.admits(available_gas())
-                if lacks_gas or not newest.window.admits(newest.payer):
-                    waiting = self.awaiting_gas if lacks_gas else self.throttled
+                if (waiting := self._find_wait_list(newest, available_gas)) is not None:
                     if queue.first_unready > start or key not in waiting:
                         self._stop_waiting(key)  # The other waiting channels get the next turn.
                     waiting[key] = None
@@ -221,11 +240,21 @@ class TransactionQueues:
         self._stop_waiting(key)
         return others
 
+    def _find_wait_list(self, entry: MempoolEntry, available_gas: Callable[[], int]) -> dict[ChannelKey, None] | None:
+        """Return the channels with which the entry has to wait, or None if it may enter the backlog."""
+        if _follows_other_kind(entry, self.channels):
+            return self.awaiting_decryption
+        if entry.decryption_pacer is not None and not entry.decryption_pacer.admits():
+            return self.awaiting_decryption
+        if entry.pacer is not None and not entry.pacer.admits(available_gas()):
+            return self.awaiting_gas
+        return None if entry.window.admits(entry.payer) else self.throttled
+
     def requeue(self, entry: MempoolEntry) -> None:
         """Take back a transaction that the lane has ordered without effect."""
         entry.stage = EntryStage.HELD
         self._rewind(entry)
-        if entry.gas or not has_predecessors(entry, self.channels):
+        if _may_wait(entry, self.channels) or not has_predecessors(entry, self.channels):
             self._park(entry)
 
     def advance(self, key: ChannelKey, expected: int) -> list[MempoolEntry]:
@@ -255,11 +284,16 @@ class TransactionQueues:
     def find_aged(self, now_ms: int) -> list[MempoolEntry]:
         """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block.
 
-        An Ethereum transaction whose sender waits for capacity is on its way, and its client will not send it again.
+        A paced transaction whose sender waits for capacity is on its way, and its client will not send it again.
         """
         old = takewhile(lambda entry: now_ms - entry.admitted_ms >= MAX_AGE_MS, self.entries.values())
         parked = (entry for entry in old if entry.stage is EntryStage.HELD and not entry.is_in_backlog)
-        return [entry for entry in parked if not (entry.gas and any(map(self._waits_for_capacity, entry.channels)))]
+        return [entry for entry in parked if not self._is_on_its_way(entry)]
+
+    def _is_on_its_way(self, entry: MempoolEntry) -> bool:
+        if entry.is_paced:
+            return any(map(self._waits_for_capacity, entry.channels))
+        return entry.nonces[0][0] in self.awaiting_decryption
 
     def find_evictable(self, spared: ChannelKey) -> MempoolEntry | None:
         """Return the last transaction of the oldest channel with a gap, trying the channel `spared` last."""
@@ -269,7 +303,7 @@ class TransactionQueues:
             key = next(iter(self._gapped))
             queue = self.channels[key]
             entry = queue.slots[last := max(queue.slots)][-1]
-            if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.gas):
+            if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.is_paced):
                 return entry
             del self._gapped[key]
         return None

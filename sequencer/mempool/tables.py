@@ -15,6 +15,7 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from sequencer.mempool.decryption_pacing import DecryptionPacer
 from sequencer.mempool.gas_pacing import GasPacer
 from sequencer.mempool.window import AdmissionWindow, compute_weight
 from sequencer.types.evm_bundle import EvmBundle
@@ -55,7 +56,11 @@ class MempoolEntry:
     gossip_ms: int | None
     """The earliest time to gossip it, or None for never. A node without a lane also rechecks admission then."""
     pacer: GasPacer | None = None
-    """Set for Ethereum transactions, which enter the backlog only while there is gas for them."""
+    """Set for Ethereum transactions, plain or encrypted, which enter the backlog only while there is gas for them."""
+    decryption_pacer: DecryptionPacer | None = None
+    """Set for encrypted bundles, which enter the backlog only while blocks can decrypt them."""
+    rank_delay_ms: int = 0
+    """How long this validator leaves a gossiped transaction to those of a lower rank (O7)."""
     stage: EntryStage = EntryStage.HELD
     is_inadmissible: bool = False
     """Whether it failed the last such recheck."""
@@ -67,7 +72,8 @@ class MempoolEntry:
     nonces: tuple[Nonce, ...] = field(init=False)
     channels: dict[ChannelKey, int] = field(init=False)
     """The first of those nonces in each channel. Any others follow it without a gap."""
-    gas: int = field(init=False)
+    is_paced: bool = field(init=False)
+    """Whether it routinely has to wait for capacity, although it has all its predecessors."""
     valid_from: Height = field(init=False)
     payer: Address = field(init=False)
     size: int = field(init=False)
@@ -78,7 +84,8 @@ class MempoolEntry:
         signed = self.signed
         self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
         self.channels, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
-        self.gas, self.valid_from = (signed.gas, 0) if isinstance(signed, EvmBundle) else (0, signed.bundle.valid_from)
+        self.valid_from = 0 if isinstance(signed, EvmBundle) else signed.bundle.valid_from
+        self.is_paced = self.pacer is not None or self.decryption_pacer is not None
         self.weight = compute_weight(signed.item_bytes)
 
     def enter_backlog(self, now_ms: int) -> None:
@@ -94,8 +101,10 @@ class MempoolEntry:
             self._report_to_pacer(-1)
 
     def _report_to_pacer(self, count: int) -> None:
-        if self.pacer is not None and isinstance(self.signed, EvmBundle):
+        if self.pacer is not None:
             self.pacer.add_backlog(self.signed, count)
+        if self.decryption_pacer is not None:
+            self.decryption_pacer.backlog += count
 
 
 class FeeReservations:

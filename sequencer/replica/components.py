@@ -55,6 +55,7 @@ from sequencer.types.batch import Batch, decode_payload
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.committee import Committee
 from sequencer.types.effects import BanPeer, Broadcast, Effect, PersistVote, Send
+from sequencer.types.encrypted_bundle import get_block_capacity
 from sequencer.types.epoch_change import Membership
 from sequencer.types.evidence import SignedDigest
 from sequencer.types.executed import ExecutedBlock
@@ -62,6 +63,7 @@ from sequencer.types.peer_messages import GetBatches, Have, Hello
 from sequencer.types.primitives import Height, Instant, Tip, ValidatorId, ValidatorIndex
 from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
+from sequencer.types.share_allocation import allocate_shares
 from sequencer.types.signing import SignatureKind
 
 EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
@@ -428,7 +430,8 @@ class Components:
         """Connect the long-lived components to this epoch's committee and lane."""
         has_lane, size = self.lanes.own is not None, self.committee.size
         add_to_lane = self.lanes.add_item if has_lane else None
-        self.mempool.rebind(size, self.index, self.engine, add_to_lane)
+        encrypted_per_block = get_block_capacity(allocate_shares(self.committee))
+        self.mempool.rebind(size, self.index, self.engine, add_to_lane, encrypted_per_block)
         self._delivery_inclusion.rebind(self.index, size, add_to_lane, self.committee.epoch)
         add_certificate = self.lanes.add_certificate if has_lane else None
         self._certificate_inclusion.rebind(self.index, size, add_certificate, self.committee.epoch)

@@ -25,7 +25,6 @@ from sequencer.types.block_layout import BlockLayout
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import (
     INVALID_ITEM_KIND,
-    SYSTEM_ITEM_KIND,
     CertifiedSegment,
     CheckedItem,
     ClientItem,
@@ -36,8 +35,11 @@ from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import ItemResult, Reason, Status
 from sequencer.types.primitives import Digest, Height, Instant, Nonce, ValidatorIndex
 
-_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, ItemKind.EVM_BUNDLE, SYSTEM_ITEM_KIND)
-_DUPLICATE_REASONS = (Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value, Reason.RESERVE.value)
+_UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, ItemKind.EVM_BUNDLE)
+_EXEMPT_REASONS = (
+    *(Reason.DUPLICATE.value, Reason.STALE.value, Reason.DELIVERED.value, Reason.RESERVE.value),
+    *(Reason.DECRYPTION_FULL.value, Reason.GAS_FULL.value, Reason.SEQUENCE_GAP.value),
+)
 _CAPACITY_REASONS = (Reason.PENDING_FULL.value, Reason.OUTBOX_FULL.value)
 
 
@@ -55,11 +57,14 @@ def classify_items(
 
 
 def _classify(result: ItemResult, kind: int) -> ItemClass:
-    """Classify an item. Any validator may relay certificates and deliveries, so some duplicates are expected."""
+    """Classify an item. Any validator may relay certificates and deliveries, so some duplicates are expected.
+
+    System items are treated alike, because other lanes can fill a block's capacity for encrypted bundles (H6).
+    """
     is_relayed = kind not in _UNRELAYED_KINDS
     if result.status is not Status.INADMISSIBLE:
         return ItemClass.RELAYED if is_relayed else ItemClass.ADMITTED
-    return ItemClass.DUPLICATE if is_relayed and result.reason in _DUPLICATE_REASONS else ItemClass.REJECTED
+    return ItemClass.DUPLICATE if is_relayed and result.reason in _EXEMPT_REASONS else ItemClass.REJECTED
 
 
 def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock) -> dict[Nonce, Digest]:

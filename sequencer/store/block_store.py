@@ -49,6 +49,7 @@ from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Digest, Height
 
+BLOCK_DIRECTORY = "blocks"
 MAX_BACKLOG_FRAMES = 8_192
 MAX_BACKLOG_BYTES = 16 << 20
 """Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
@@ -71,7 +72,7 @@ class BlockStore:
     def __init__(
         self, home: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES, max_segment_heights: int = 2**62
     ) -> None:
-        self.directory = home / "blocks"
+        self.directory = home / BLOCK_DIRECTORY
         self.index_path = home / "index.sqlite"
         self.counters: Counter[str] = Counter()
         """The number of corruptions and repairs, by kind."""

@@ -25,7 +25,7 @@ from pathlib import Path
 from sequencer.errors import InvariantViolation, LocalError, StoreError
 from sequencer.light.follower import MAX_RECENT_EPOCHS
 from sequencer.store.block_reader import BlockReader
-from sequencer.store.block_store import BlockStore, StoredValue
+from sequencer.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
 from sequencer.store.claims import ClaimStore
 from sequencer.store.disk import Disk, wrap_os_errors
 from sequencer.store.encoding import VoteLogPosition
@@ -84,6 +84,9 @@ VOTE_LOG_DIRECTORY = "votes"
 EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
+FORMAT_FILE = "store_format"
+STORE_FORMAT = 2
+"""The version of the frames in the block segments. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 
 
@@ -137,6 +140,7 @@ class NodeStore:
         segment_bytes = min(self._options.max_segment_bytes, self._options.retain_bytes // MIN_RETAINED_SEGMENTS)
         with ExitStack() as opened:
             opened.callback(os.close, lock_home(home))
+            _check_format(home, disk)
             self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
@@ -416,6 +420,22 @@ class NodeStore:
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
     """Create a new validator's vote log, or raise `StoreError` if one exists."""
     create_vote_log(home / VOTE_LOG_DIRECTORY, make_genesis_mark(genesis_digest), disk)
+
+
+def _check_format(home: Path, disk: Disk) -> None:
+    """Refuse segments of another version, whose frames would be dropped as corrupt. Mark a store that has none."""
+    path, expected = home / FORMAT_FILE, f"{STORE_FORMAT}\n".encode()
+    with wrap_os_errors("read", path):
+        if path.exists() and path.read_bytes() == expected:
+            return
+        has_frames = any(each.stat().st_size for each in (home / BLOCK_DIRECTORY).glob("*"))
+    if has_frames:
+        raise LocalError(
+            f"{home} was written by another version of sequencer ({FORMAT_FILE} is not {STORE_FORMAT}); "
+            "run that version, or create a new home in an empty directory",
+            check="store.format",
+        )
+    disk.replace(path, expected)
 
 
 def lock_home(home: Path) -> int:

@@ -100,6 +100,13 @@ def compute_evm_bundle_id(transaction_hashes: Sequence[bytes]) -> Digest:
     return keccak(b"".join(transaction_hashes))
 
 
+def peek_evm_bundle_id(item: bytes) -> Digest:
+    """Return an item's id without decoding its transactions. Raise `DecodeError` if the framing is malformed."""
+    wire = decode(item, EvmItem, "item")
+    hashes = list(map(keccak, wire.transactions))
+    return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]
+
+
 @dataclass(frozen=True)
 class EvmBundle:
     """A bundle or plain transaction that has passed the stateless checks."""

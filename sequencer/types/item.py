@@ -37,7 +37,7 @@ from sequencer.types.bundle import ACCUSE, SET_KEYS, Bundle, BundleHeader
 from sequencer.types.bundle_checks import check_bundle
 from sequencer.types.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.types.encrypted_bundle import compute_plaintext_marker, get_declared_gas
-from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item
+from sequencer.types.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item, peek_evm_bundle_id
 from sequencer.types.genesis import ItemRules
 from sequencer.types.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
 from sequencer.types.outcome import Reason, Rejection
@@ -138,6 +138,14 @@ def peek_bundle_id(item: bytes) -> Digest:
     except (msgspec.DecodeError, RecursionError):
         return hash_tagged(Tag.ITEM, item)
     return bundle.compute_id([hash_tagged(Tag.LEG, bytes(leg)) for leg in bundle.legs])
+
+
+def peek_client_item_id(item: bytes) -> Digest:
+    """Return the id of an encoded bundle of either kind, or the item's hash if it is malformed."""
+    try:
+        return peek_evm_bundle_id(item) if _read_kind(item) == ItemKind.EVM_BUNDLE else peek_bundle_id(item)
+    except DecodeError:
+        return hash_tagged(Tag.ITEM, item)
 
 
 class _CertificateBody(WireStruct, frozen=True):

@@ -33,7 +33,7 @@ from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.executed import ExecutedBlock, NamespaceList
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ListedEntry
-from sequencer.types.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind
+from sequencer.types.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind, peek_client_item_id
 from sequencer.types.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,
@@ -157,7 +157,13 @@ def matches_commitment(block: ExecutedBlock) -> bool:
         and decided == [(leaf.bundle_id, leaf.status, leaf.reason) for leaf in block.outcomes]
         and _results_match_decisions(block)
         and _evm_blocks_match_entries(block)
+        and _plaintexts_match_results(block)
     )
+
+
+def _plaintexts_match_results(block: ExecutedBlock) -> bool:
+    ids = [peek_client_item_id(item) for item in block.plaintexts]
+    return ids == [result.item_id for result in block.results[: len(ids)]]
 
 
 def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:

@@ -27,7 +27,7 @@ from sequencer.node.identity import make_network_config
 from sequencer.node.inbox import MAX_INBOX_BYTES, Inbox
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peer_directory import PeerDirectory
-from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
+from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, SHARE_MESSAGE_BURST, PeerLimiter
 from sequencer.node.router import MessageRouter
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.types.batch import Batch, BatchHeader
@@ -43,6 +43,7 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.peer_messages import (
     Batches,
     Channel,
+    DecryptionShares,
     GetBatches,
     GetBlockHeaders,
     Have,
@@ -204,6 +205,15 @@ async def test_excess_hellos_are_dropped_without_a_ban(nursery: trio.Nursery, ge
         0,
     )
     nursery.cancel_scope.cancel()
+
+
+def test_H7_excess_decryption_shares_are_dropped_until_the_budget_refills() -> None:
+    counters: Counter[str] = Counter()
+    limiter = PeerLimiter(counters)
+    admitted = sum(limiter.admit(DecryptionShares, 0) for _ in range(2 * SHARE_MESSAGE_BURST))
+    assert SHARE_MESSAGE_BURST <= admitted <= SHARE_MESSAGE_BURST + 1
+    assert counters["shares_over_budget"] == 2 * SHARE_MESSAGE_BURST - admitted
+    assert limiter.admit(DecryptionShares, 1)
 
 
 async def test_unsolicited_response_is_dropped(nursery: trio.Nursery, genesis: Genesis) -> None:

@@ -6,7 +6,9 @@ from sequencer.lanes.spam import ItemClass
 from sequencer.replica.pipeline import classify_items
 from sequencer.types.bundle import Operation
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.types.item import check_item
+from tests.support.encryption import DecryptingHarness, add_encryption_keys
 from tests.support.execution import ALICE, ALPHA, BETA, BOB, GENESIS, EngineHarness, make_leg, transfer, verify_token
 
 
@@ -31,3 +33,11 @@ def test_L9_items_are_classified_as_admitted_relayed_duplicate_or_rejected() -> 
         ItemClass.REJECTED,
     ]
     assert [lane for lane, _ in classify_items([(0, 4), (2, 2)], block)] == [0, 0, 0, 0, 2, 2]
+
+
+def test_L9_plaintexts_belong_to_no_lane_and_displaced_encrypted_bundles_are_exempt() -> None:
+    harness = DecryptingHarness(add_encryption_keys(GENESIS))
+    leg = make_leg(ALPHA, transfer(BOB, 1), signer=ALICE)
+    bundles = [harness.encrypt(harness.make_bundle(leg)) for _ in range(MAX_ENCRYPTED_PER_BLOCK + 2)]
+    classes = classify_items([(0, MAX_ENCRYPTED_PER_BLOCK), (2, 2)], harness.execute(*bundles))
+    assert classes == [(0, ItemClass.RELAYED)] * MAX_ENCRYPTED_PER_BLOCK + [(2, ItemClass.DUPLICATE)] * 2

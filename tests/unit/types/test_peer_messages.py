@@ -7,6 +7,7 @@ import pytest
 from sequencer.codec import encode
 from sequencer.errors import DecodeError
 from sequencer.types.block import FinalizedBlock
+from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES
 from sequencer.types.epoch_change import EpochChange, L1Certificate
 from sequencer.types.inbox import SegmentVote
 from sequencer.types.l1 import BridgeState, L1Vote
@@ -17,6 +18,7 @@ from sequencer.types.peer_messages import (
     Batches,
     BlockHeaders,
     Channel,
+    DecryptionShares,
     EpochChanges,
     GetBatches,
     GetBlockHeaders,
@@ -89,6 +91,7 @@ MESSAGES: list[PeerMessage] = [
     EpochChanges((CHANGE,)),
     L1Vote(0, bytes(65)),
     SegmentVote(0, 3, name_digest("inbox"), bytes(64)),
+    DecryptionShares(0, 3, bytes(MAX_BLOCK_SHARE_BYTES)),
 ]
 
 
