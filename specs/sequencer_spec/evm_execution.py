@@ -13,12 +13,14 @@ from eth_hash.auto import keccak
 from trie.hexary import HexaryTrie
 
 from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmCondition, Transaction
+from sequencer_spec.execution.decryption import Decryption
+from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, FeeAccounts
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, FORCED_ONLY_ADDRESS, MAX_FORCED_GAS, MAX_FORCED_ITEMS, ListedEntry
-from sequencer_spec.types.item import EvmBundle
+from sequencer_spec.types.item import CheckedItem, EvmBundle
 from sequencer_spec.types.outcome import Reason, Status
-from sequencer_spec.types.primitives import Digest, RollupId, StateValue
+from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
 
 COINBASE = bytes(20)
 EMPTY_CODE_HASH = keccak(b"")
@@ -175,10 +177,11 @@ def _measure(state: Iterable[tuple[str, StateValue]]) -> int:
 
 
 class EvmNetwork:
-    """A network that has only embedded EVM rollups and no fee balances."""
+    """A network that has only embedded EVM rollups and one epoch. Fee balances pay only for encrypted bundles."""
 
     def __init__(self, genesis: Genesis) -> None:
         self.parameters = genesis.parameters
+        self.committee, self.accounts = genesis.committee, FeeAccounts(genesis)
         self.rollups = {each.id: EvmRollup(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
         self.rollups_by_chain = {each.chain_id: self.rollups[each.id] for each in genesis.rollups}
         self.system = {
@@ -186,6 +189,19 @@ class EvmNetwork:
             "gas/time": 0,
             "state_bytes": sum(_measure(each.state) for each in genesis.rollups),
         }
+        self.system["state_bytes"] += FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
+
+    def admit_encrypted(self, items: Iterable[CheckedItem], height: Height, time_ms: int) -> Decryption:
+        """Admit a block's encrypted bundles before any of its items (H6)."""
+        decryption, gas = Decryption(items, self.committee), self.parameters.evm_gas_burst - self._get_debt(time_ms)
+        room = self.parameters.max_state_bytes - self.system["state_bytes"]
+        self.system["state_bytes"] += decryption.admit(self.accounts, height, gas, room)
+        return decryption
+
+    def _get_debt(self, time_ms: int) -> int:
+        """A34."""
+        refill = self.parameters.evm_gas_per_second * (time_ms - self.system["gas/time"]) // 1_000
+        return max(0, self.system["gas/debt"] - refill)
 
     def deposit(self, listed: ListedEntry) -> tuple[Status, str]:
         """Credit a deposit, which must have a good destination (B5)."""
@@ -200,8 +216,7 @@ class EvmNetwork:
     def execute(self, item: EvmBundle, time_ms: int, is_forced: bool = False) -> tuple[Status, str]:
         """Return the status and reason of an item that has passed the stateless checks."""
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
-        refill = self.parameters.evm_gas_per_second * (time_ms - self.system["gas/time"]) // 1_000
-        debt = max(0, self.system["gas/debt"] - refill)
+        debt = self._get_debt(time_ms)
         if refusal := self._check_admission(item, legs, time_ms // 1_000, debt, is_forced):
             return Status.INADMISSIBLE, refusal.value
         size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
+from sequencer.conformance.handlers.execution import finish_block
 from sequencer.conformance.vectors import Json, from_hex
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.ethereum.block import EvmBlock
@@ -31,9 +32,7 @@ def _run_blocks(given: Json) -> Json:
         )
         items = map(from_hex, block["items"])
         engine.begin(header, [(item, check_item(item, genesis.item_rules, verify_ed25519)) for item in items])
-        while not engine.step(1):
-            pass
-        executed, system = engine.finish(), engine.get_state(SYSTEM_NAMESPACE)
+        executed, system = finish_block(engine, block.get("shares", ()), 1), engine.get_state(SYSTEM_NAMESPACE)
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.codec import decode
 from sequencer.conformance.vectors import Json
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError
@@ -14,6 +15,7 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.block import compute_flags
 from sequencer.types.bundle import Bundle
+from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle, check_item
@@ -24,6 +26,21 @@ from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Ro
 BLOCK_INTERVAL_MS = 1_000
 WORK_PER_STEP = 4
 """A small budget, so that the vectors also cover blocks that are executed in several steps."""
+
+
+class _LacksSharesError(Exception):
+    """The block's decryption shares do not suffice."""
+
+
+def finish_block(engine: ExecutionEngine, shares: Sequence[str], work_per_step: int) -> ExecutedBlock:
+    """Execute the block that has begun, given the `shares` of a case."""
+    while not engine.step(work_per_step):
+        if (pending := engine.decryption_round) is not None and not pending.is_complete:
+            for each in shares:
+                pending.add(decode(read_hex(each, "shares"), ValidatorShares, "shares"))
+            if not pending.is_complete:
+                raise _LacksSharesError
+    return engine.finish()
 
 
 class _Chain:
@@ -41,7 +58,7 @@ class _Chain:
             self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes
         )
 
-    def execute(self, items: list[bytes]) -> ExecutedBlock:
+    def execute(self, items: list[bytes], shares: Sequence[str] = ()) -> ExecutedBlock:
         latest, height = self.engine.header, self.engine.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
@@ -56,11 +73,12 @@ class _Chain:
             flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms),
         )
         checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
-        self.bundles |= {each.bundle.id: each.bundle for _, each in checked if isinstance(each, SignedBundle)}
+        bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
         self.engine.begin(header, checked)
-        while not self.engine.step(WORK_PER_STEP):
-            pass
-        return self.engine.finish()
+        executed = finish_block(self.engine, shares, WORK_PER_STEP)
+        bundles += [decode(item, SignedBundle, "plaintext").bundle for item in executed.plaintexts]
+        self.bundles |= {bundle.id: bundle for bundle in bundles if not bundle.is_encrypted}
+        return executed
 
     def render_states(self) -> dict[str, Json]:
         namespaces = [SYSTEM_NAMESPACE, *self.genesis.item_rules.embedded_rollups]
@@ -99,7 +117,11 @@ def _run_until(chain: _Chain, block: Json) -> Json:
     executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
         chain.restart()
-    executed.append(chain.execute([read_hex(item["bytes"], "bytes") for item in block["items"]]))
+    items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
+    try:
+        executed.append(chain.execute(items, block.get("shares", ())))
+    except _LacksSharesError:
+        return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
     committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
     legs = sorted((leg for bundle in committed if bundle for leg in bundle.legs), key=lambda leg: leg.rollup)
@@ -164,6 +186,7 @@ _SUBJECTS = (
     "claims",
     "conditions",
     "embedded",
+    "encrypted",
     "epochs",
     "executor",
     "external",

@@ -13,6 +13,7 @@ from sequencer_spec.types.primitives import Address, Height
 
 CHANNEL_BYTES = 108
 DELIVERY_BYTES = 223
+FEE_BALANCE_BYTES = 104
 
 
 class FeeAccounts:

@@ -28,6 +28,7 @@ from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_
 from sequencer_spec.execution.entry import LogEntry, find_parents
 from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
+    FEE_BALANCE_BYTES,
     FeeAccounts,
     count_excess_bytes,
     count_prepaid_bytes,
@@ -65,7 +66,6 @@ from sequencer_spec.types.staking import Accusation
 LOOK_BACK_HEIGHTS = 1_024
 LOOK_BACK_OUTCOMES = 65_536
 MAX_ASSUMPTIONS = 8
-FEE_BALANCE_BYTES = 104
 DELIVERED_ID_BYTES = 102
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16

@@ -1,18 +1,24 @@
 """Vectors for ether transfers on embedded EVM rollups (A31-A34)."""
 
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.ethereum import BASE_FEE, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.ethereum import BASE_FEE, PLAINTEXT_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
 from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, SealedBlock
-from sequencer_spec.generators import samples
+from sequencer_spec.execution.decryption import is_encrypted
+from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares, record_shares, release_shares
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import fill, make_transaction, to_wire
-from sequencer_spec.item_checks import check_item
+from sequencer_spec.item_checks import check_item, check_plaintext
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.encryption import compute_plaintext_marker
 from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS, InboxBody, ListedEntry
 from sequencer_spec.types.item import CertifiedSegment, CheckedItem, EvmBundle
@@ -27,14 +33,21 @@ BOBS_BALANCE = 50_000 * BASE_FEE
 ACCOUNT_BYTES = 146
 
 
-def _run(given: Json) -> Json:
+def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -> Json:
     genesis = samples.read_genesis(given)
     network, reports = EvmNetwork(genesis), []
-    for block in given["blocks"]:
-        time_ms, results = int(block["time_ms"]), []
-        for item in block["items"]:
-            outcomes = _execute(network, check_item(from_hex(item), genesis), time_ms)
-            results += [{"status": status.name, "reason": reason} for status, reason in outcomes]
+    for height, block in enumerate(given["blocks"], 1):
+        time_ms, outcomes = int(block["time_ms"]), []
+        items = [check_item(from_hex(item), genesis) for item in block["items"]]
+        decryption = network.admit_encrypted(items, height, time_ms)
+        shares = get_source(block)(decryption)
+        for encrypted, _, plaintext in decryption.decrypt(shares, partial(check_plaintext, genesis=genesis)):
+            outcomes += _execute(network, plaintext, time_ms)
+            encrypted.record_plaintext(outcomes[-1][1] if outcomes[-1][0] is Status.INADMISSIBLE else "")
+        concluded = ((each.status, each.reason) for each in decryption.bundles)
+        for item in items:
+            outcomes += [next(concluded)] if is_encrypted(item) else _execute(network, item, time_ms)
+        results = [{"status": status.name, "reason": reason} for status, reason in outcomes]
         sealed = [_describe_block(key, network.rollups[key], each) for key, each in network.end_block(time_ms).items()]
         system = {key: str(value) for key, value in network.system.items()}
         reports.append({"results": results, "system": system, "sealed": sealed})
@@ -130,6 +143,79 @@ def _make_inbox_case() -> Case:
     return Case(name, "B5.2 B8.3 B8.4 B8.6", {"genesis": to_wire(genesis), "blocks": listed}, True)
 
 
+def _list_encrypted_cases() -> list[Case]:
+    genesis = _make_genesis(evm_gas_burst=100_000, evm_gas_per_second=1)
+    genesis = encrypted_bundles.add_encryption_keys(replace(genesis, fee_balances=((samples.ALICE, 10**9),)))
+    recipients = encrypted_bundles.get_recipients(genesis.committee)
+
+    def mark(sequence: int, **changes: Any) -> Transaction:
+        marker = compute_plaintext_marker(encrypted_bundles.make_outer(genesis, sequence=sequence))
+        return make_transaction(access_list=((PLAINTEXT_MARKER_ADDRESS, (marker,)),), **changes)
+
+    def send(leg: Transaction) -> bytes:
+        return encode((7, EvmTerms(0), [samples.sign_as_sender(leg).raw]))
+
+    def bind(*legs: Transaction) -> bytes:
+        terms = EvmTerms(START + 60)
+        return encode((7, terms, [leg.raw for leg in samples.bind(terms, *legs, chain_id=genesis.chain_id)]))
+
+    def encrypt(item: bytes, sequence: int, gas: int = 50_000) -> Bundle:
+        outer = encrypted_bundles.make_outer(genesis, gas, sequence=sequence)
+        return encrypted_bundles.encrypt_message(item + b"\x80", outer, recipients)
+
+    def make(name: str, rules: str, *blocks: tuple[list[Bundle | bytes], str]) -> Case:
+        listed = [
+            {
+                "time_ms": str(genesis.time_ms + height),
+                "items": [to_wire(each if isinstance(each, bytes) else samples.sign_bundle(each)) for each in items],
+            }
+            for height, (items, _) in enumerate(blocks, 1)
+        ]
+        given = {"genesis": to_wire(genesis), "blocks": listed}
+        found = _run(given, partial(record_shares, source=partial(release_shares, validators=[0])))
+        for report, (_, patterns) in zip(found["blocks"], blocks, strict=True):
+            encrypted_bundles.check_outcomes([each["reason"] or each["status"] for each in report["results"]], patterns)
+        return Case(name, rules, given, True)
+
+    plain, gap = make_transaction(), send(mark(0, nonce=1))
+    twice = replace(mark(2), access_list=mark(2).access_list * 2)
+    second = encrypt(send(mark(1, nonce=2)), 1)
+    return [
+        make(
+            "An encrypted transaction and an encrypted bundle run before the transactions in the clear",
+            "H5.3 H8.1 H9.2",
+            ([send(plain), encrypt(send(mark(0)), 0)], "COMMIT SEQUENCE_USED COMMIT"),
+            ([encrypt(bind(mark(1, nonce=1), mark(1, chain_id=902)), 1, 100_000)], "COMMIT COMMIT"),
+        ),
+        make(
+            "A revealed transaction that was inadmissible is valid neither alone nor in another encrypted bundle",
+            "H5.3 H5.4 H9.2",
+            ([encrypt(gap, 0), send(plain)], "SEQUENCE_GAP BAD_PLAINTEXT:SEQUENCE_GAP COMMIT"),
+            ([gap, encrypt(gap, 1)], "BAD_BINDING BAD_PLAINTEXT:BAD_BINDING"),
+        ),
+        make(
+            "Every transaction of a plaintext needs exactly one marker, and then enough declared gas",
+            "H5.2 H5.3",
+            (
+                [
+                    encrypt(send(plain), 0, gas=0),
+                    encrypt(bind(mark(1), make_transaction(chain_id=902)), 1, gas=0),
+                    encrypt(send(twice), 2, gas=0),
+                    encrypt(bind(mark(3), mark(3, chain_id=902)), 3, gas=99_999),
+                ],
+                "BAD_PLAINTEXT:BAD_BINDING " * 3 + "BAD_PLAINTEXT:OVERSIZE",
+            ),
+        ),
+        make(
+            "Declared gas is set aside from what earlier blocks left, but only spent gas counts afterwards",
+            "H6.1 H9.1",
+            ([send(plain)], "COMMIT"),
+            ([encrypt(send(mark(0, nonce=1)), 0, 79_000), second, send(mark(9))], "COMMIT COMMIT GAS_FULL BAD_BINDING"),
+            ([second, send(make_transaction(nonce=3))], "COMMIT COMMIT COMMIT"),
+        ),
+    ]
+
+
 def _list_cases() -> list[Case]:
     one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
     tipped = replace(one, priority_fee=3 * BASE_FEE, max_fee=3 * BASE_FEE)
@@ -145,6 +231,7 @@ def _list_cases() -> list[Case]:
     aborted = "A32.2 A32.4 A32.5 A32.6"
     return [
         _make_inbox_case(),
+        *_list_encrypted_cases(),
         _make_case(
             "Transfers of each type burn the base fee and pay the capped priority fee",
             "A32.3 A33.1 A33.2 A34.1",
@@ -259,6 +346,8 @@ HANDLERS = [
         """Execute ether transfers on a network of embedded EVM rollups (A31-A34). No transaction runs any code.
         Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded)}]} from height 1.
         Each item passes A29 or is an admissible INBOX item, whose entries follow it in results (B4).
+        It may also be an encrypted bundle of Ethereum transactions. Its block then has enough shares (encoded, H7), and
+        results begins with the plaintexts (H8).
         Output: {blocks: [{results, system, sealed}]}.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
         system has the decimal values of the system keys gas/debt, gas/time and state_bytes, with 0 for an absent key.

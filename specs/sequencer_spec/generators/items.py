@@ -5,7 +5,15 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec.encoding import U64_MAX, encode
-from sequencer_spec.ethereum import BASE_FEE, CURVE_ORDER, MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
+from sequencer_spec.ethereum import (
+    BASE_FEE,
+    CURVE_ORDER,
+    MARKER_ADDRESS,
+    PLAINTEXT_MARKER_ADDRESS,
+    EvmCondition,
+    EvmTerms,
+    Transaction,
+)
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import (
@@ -88,6 +96,10 @@ def _list_item_cases() -> list[Case]:
     good, joint = _sign(), _sign(make_leg(), make_leg(BETA, signer=BOB))
     outer, declared, output = make_leg(EXTERNAL), make_leg(access=()), OutputReference(0, "amount")
     system = make_leg(0, Operation("pay", (BOB, 9)))
+
+    def encrypted(*arguments: Any, **changes: Any) -> Leg:
+        return make_leg(0, Operation("decrypt", arguments), **{"entries": (b"?",), **changes})
+
     verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
     certificate, delivery = certify(verdict), MessageDelivery(MESSAGE, 2, MerklePath(0, 1, ()))
     bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
@@ -105,6 +117,7 @@ def _list_item_cases() -> list[Case]:
                 ("A burn that two mints share", "A20", _sign(burn(5), mint(2, 3))),
                 ("A burn and a mint of the same reference", "A20", _sign(make_leg(), burn(output), mint(output))),
                 ("A system item with a window", "A27", _sign(replace(system, conditions=(HeightWindow(1, 9),)))),
+                ("An encrypted bundle with the most gas", "H4.1", _sign(encrypted(8_000_000, entries=(b"a", b"b")))),
                 ("A verdict by two of three executors", f"{executors} {bitmap}.2", certificate.item_bytes),
                 ("A heartbeat", executors, certify(HeartbeatAttestation(EXTERNAL, 9)).item_bytes),
                 ("A root", executors, certify(RootAttestation(EXTERNAL, 9, 9, fill(1), fill(2), fill(3))).item_bytes),
@@ -132,6 +145,14 @@ def _list_item_cases() -> list[Case]:
                 ("A timeout of 257", ORDER, _sign(outer, decide_within=257)),
                 ("A bundle without signatures", ORDER, replace(good, signatures=())),
                 ("A system item with a second leg", "A27", _sign(make_leg(), system)),
+                ("An encrypted bundle without entries", "H4.1", _sign(encrypted(0, entries=()))),
+                ("An encrypted bundle with three entries", "H4.1", _sign(encrypted(0, entries=(b"?",) * 3))),
+                ("An encrypted bundle with too much gas", "H4.1", _sign(encrypted(8_000_001))),
+                ("An encrypted bundle without an argument", "H4.1", _sign(encrypted())),
+                ("An encrypted bundle with two arguments", "H4.1", _sign(encrypted(0, 0))),
+                ("An encrypted bundle whose gas is a reference", "H4.1", _sign(encrypted(output))),
+                ("An encrypted bundle with a window", "H4.1", _sign(encrypted(0, conditions=(HeightWindow(1, 9),)))),
+                ("An encrypted bundle with a leg on an EVM rollup", "H4.1", _sign(encrypted(0), make_leg(EVM))),
                 ("A system item with a dep", "A27", _sign(system, deps=(fill(1),))),
                 ("A system item with a timeout", "A27", _sign(system, decide_within=6)),
                 ("A system item whose signer is not the payer", "A27", _sign(replace(system, signer=BOB))),
@@ -159,6 +180,7 @@ def _list_item_cases() -> list[Case]:
                 ("An unknown rollup after an external one with no timeout", ORDER, _sign(outer, make_leg(9))),
                 ("A leg with entries on a transfer rollup", "A22", _sign(make_leg(entries=(b"a",)))),
                 ("A system item with entries", ORDER, _sign(replace(system, entries=(b"a",)))),
+                ("A second leg with the operation decrypt", "H4.1", _sign(make_leg(), encrypted(0))),
                 ("A leg on an EVM rollup", "A29.3", _sign(make_leg(EVM))),
                 (
                     "One signature for an embedded rollup",
@@ -364,6 +386,7 @@ def _list_evm_cases() -> list[Case]:
                 ("A sender that repeats a nonce", "A29.1", _wrap(*bind(TERMS, one, one))),
                 ("A sender that skips a nonce", "A29.1", _wrap(*bind(TERMS, one, replace(one, nonce=2)))),
                 ("A leg that is lifted out as a plain transaction", "A30.2", _send(first)),
+                ("A plaintext marker in the clear", "H5.4", _send(access_list=((PLAINTEXT_MARKER_ADDRESS, ()),))),
                 ("A plain item with two transactions", "A30.2", _send(plain, sign_as_sender(two))),
                 ("A bundle without its last leg", "A30.1", _wrap(first)),
                 ("A bundle with reordered legs", "A30.1", _wrap(second, first)),

@@ -5,6 +5,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Any
 
+from sequencer_spec import pvss
 from sequencer_spec.encoding import InvalidError, decode, encode
 from sequencer_spec.ethereum import (
     MARKER_ADDRESS,
@@ -37,6 +38,16 @@ def get_seed(name: str) -> bytes:
 def get_key(name: str) -> bytes:
     """Return the Ed25519 public key of a validator, executor or account."""
     return get_public_key(get_seed(name))
+
+
+def get_decryption_key(validator: int) -> bytes:
+    """Return the secret encryption key of the validator with this index."""
+    return get_seed(f"v{validator} encryption")
+
+
+def get_encryption_key(validator: int) -> bytes:
+    """Return the public key of `get_decryption_key`."""
+    return pvss.combine((int.from_bytes(get_decryption_key(validator)), pvss.G))
 
 
 def list_executors(prefix: str, count: int) -> tuple[GenesisExecutor, ...]:

@@ -5,6 +5,7 @@ from sequencer_spec.generators.execution import (
     accounting,
     admission,
     claims,
+    encrypted,
     epochs,
     executors,
     genesis,
@@ -14,7 +15,13 @@ from sequencer_spec.generators.execution import (
     staking,
     waiting,
 )
-from sequencer_spec.generators.execution.run import DESCRIPTION, EXECUTOR_DESCRIPTION, run_blocks, run_genesis
+from sequencer_spec.generators.execution.run import (
+    DESCRIPTION,
+    EXECUTOR_DESCRIPTION,
+    SHARES_DESCRIPTION,
+    run_blocks,
+    run_genesis,
+)
 
 _FORMAT = "All handlers execution_* except execution_genesis compute the same function." + DESCRIPTION
 _GENESIS = """
@@ -50,6 +57,12 @@ HANDLERS = [
         f"What an executor knows about its rollup.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         executors.EXECUTOR.list_cases,
+    ),
+    Handler(
+        "execution_encrypted",
+        f"Encrypted bundles and their plaintexts.\n{_FORMAT}{SHARES_DESCRIPTION}",
+        run_blocks,
+        encrypted.list_cases,
     ),
     Handler("execution_genesis", _GENESIS, run_genesis, genesis.list_cases),
 ]

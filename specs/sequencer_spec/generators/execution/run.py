@@ -16,6 +16,7 @@ from sequencer_spec.execution.executor import Executor
 from sequencer_spec.execution.interpreter import Decision, Interpreter
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
+from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
@@ -48,6 +49,11 @@ DESCRIPTION = """
     if it differs since, and namespaces without a difference are omitted.
     - `commitment`: the five roots, `next_validators_hash` and the `digest` of the block's commitment.
     """
+SHARES_DESCRIPTION = """
+    A block may have the further input `shares`, which lists encoded shares of validators (H7). Its `results` begin with
+    those of its plaintexts (H8). If the shares do not suffice, the block is the last, and its output is only its
+    `height` and `waiting`, which is true.
+    """
 EXECUTOR_DESCRIPTION = """
     The node also executes the external rollup whose id is the input `executes`. Each block has the further output
     `executor`, with these fields:
@@ -69,8 +75,8 @@ class Chain:
         self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
         self.executor = None if executes is None else Executor(self.interpreter, executes)
 
-    def execute(self, items: list[bytes]) -> list[ItemResult]:
-        """Execute the next block."""
+    def execute(self, items: list[bytes], get_shares: ShareSource) -> list[ItemResult]:
+        """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
         parent, height, epochs = self.header, self.header.height + 1, self.interpreter.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)
@@ -84,8 +90,10 @@ class Chain:
             flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, epochs.closing_time_ms),
         )
         checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
-        position = BlockPosition(height, self.header.time_ms, self.header.is_closing)
-        results = self.interpreter.apply_block(position, checked)
+        self.interpreter.begin_block(BlockPosition(height, self.header.time_ms, self.header.is_closing))
+        decryption = self.interpreter.admit_encrypted(checked)
+        results = self.interpreter.apply_items(checked, decryption, get_shares(decryption))
+        self.interpreter.end_block()
         self.commitment = compute_commitment(self.interpreter, self.header, self.commitment.digest)
         if self.executor is not None:
             admitted = [self.interpreter.items[result.index][1] for result in results if result.status is Status.COMMIT]
@@ -133,7 +141,11 @@ def _run_until(chain: Chain, block: Json) -> Json:
     interpreter, states, roots = chain.interpreter, chain.render_states(), chain.render_roots()
     decisions, published = [], []
     for height in range(interpreter.height + 1, block["height"] + 1):
-        results = chain.execute([from_hex(item["bytes"]) for item in block["items"] if height == block["height"]])
+        items = [from_hex(item["bytes"]) for item in block["items"] if height == block["height"]]
+        try:
+            results = chain.execute(items, read_shares(block))
+        except InvalidError:
+            return {"height": height, "waiting": True}
         decisions += [{"height": height, **_render_outcome(each)} for each in interpreter.decisions]
         published += interpreter.published
     return {

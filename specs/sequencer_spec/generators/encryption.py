@@ -1,0 +1,260 @@
+"""Vectors for ciphertexts, decryption shares and their allocation (H1-H3)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from sequencer_spec import pvss
+from sequencer_spec.encoding import U32_MAX, InvalidError
+from sequencer_spec.ethereum import CURVE_ORDER as Q
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.samples import fill, get_decryption_key, get_encryption_key, list_validity_cases
+from sequencer_spec.hashing import ZERO_DIGEST, Tag
+from sequencer_spec.types.committee import Committee, Validator
+from sequencer_spec.types.encryption import allocate_shares
+
+HOLDERS = (0, 1, 1, 2)
+"""The second validator holds two shares."""
+RECIPIENTS = pvss.Recipients(tuple(map(get_encryption_key, HOLDERS)), 3)
+LABEL, MESSAGE, SEED = fill(0x1A), b"a secret", fill(0x5E)
+VALID = pvss.encrypt(MESSAGE, LABEL, RECIPIENTS, SEED)
+CHALLENGE_START = 32 + 33 * len(HOLDERS)
+BODY_START = CHALLENGE_START + 32 * (1 + RECIPIENTS.threshold)
+OFF_CURVE = b"\2" + (5).to_bytes(32)
+FIELD_MODULUS = 2**256 - 2**32 - 977
+
+
+def _describe(label: bytes = LABEL, recipients: pvss.Recipients = RECIPIENTS) -> Json:
+    return {"keys": list(map(to_hex, recipients.keys)), "threshold": recipients.threshold, "label": to_hex(label)}
+
+
+def _read_recipients(given: Json) -> pvss.Recipients:
+    return pvss.Recipients(tuple(map(from_hex, given["keys"])), given["threshold"])
+
+
+def _verify(given: Json) -> pvss.Ciphertext:
+    return pvss.verify_ciphertext(from_hex(given["ciphertext"]), from_hex(given["label"]), _read_recipients(given))
+
+
+def _run_encryption(given: Json) -> Json:
+    message, label, seed = (from_hex(given[field]) for field in ("message", "label", "seed"))
+    data = pvss.encrypt(message, label, _read_recipients(given), seed)
+    ciphertext = pvss.verify_ciphertext(data, label, _read_recipients(given))
+    shares = [pvss.create_share(ciphertext, index, from_hex(key)) for index, key in enumerate(given["secret_keys"])]
+    return {"ciphertext": to_hex(data), "shares": list(map(to_hex, shares))}
+
+
+def _list_encryption_cases() -> Iterator[Case]:
+    for name, holders, threshold, message in (
+        ("Three of four shares decrypt, and one key holds two", HOLDERS, 3, MESSAGE),
+        ("A single share decrypts an empty message", (0,), 1, b""),
+    ):
+        given = _describe(recipients=pvss.Recipients(tuple(map(get_encryption_key, holders)), threshold))
+        keys = [to_hex(get_decryption_key(holder)) for holder in holders]
+        yield Case(name, "H1 H2", given | {"message": to_hex(message), "seed": to_hex(SEED), "secret_keys": keys})
+
+
+def _run_verification(given: Json) -> Json:
+    try:
+        _verify(given)
+    except InvalidError:
+        return {"valid": False}
+    return {"valid": True}
+
+
+def _patch(data: bytes, start: int, part: bytes) -> bytes:
+    return data[:start] + part + data[start + len(part) :]
+
+
+def _deal(p: Sequence[int], body: bytes = b"", r: Sequence[int] = (7, 8, 9)) -> bytes:
+    return pvss.deal(p, r, body, LABEL, RECIPIENTS)
+
+
+def _deal_unreduced() -> bytes:
+    """Return a ciphertext that would be valid if the last coefficient of z, which is q + 5, were reduced."""
+    data = _deal((1, 2, 0), r=(7, 8, 5))
+    return _patch(data, BODY_START - 32, (Q + 5).to_bytes(32))
+
+
+def _deal_infinite_commitment() -> bytes:
+    """Return a ciphertext with z = e·p, for which every commitment is the point at infinity."""
+    return _deal((1, 2, 3))[:CHALLENGE_START] + b"".join(scalar.to_bytes(32) for scalar in (2, 2, 4, 6))
+
+
+def _list_verification_cases() -> list[Case]:
+    def make(data: bytes, label: bytes = LABEL, recipients: pvss.Recipients = RECIPIENTS) -> Json:
+        return _describe(label, recipients) | {"ciphertext": to_hex(data)}
+
+    lower, cubic = replace(RECIPIENTS, threshold=2), _deal((1, 2, 3, 4), r=(7, 8, 9, 10))
+    valid = {
+        "A ciphertext": make(VALID),
+        "A ciphertext with an empty body": make(_deal((1, 2, 3))),
+        "A polynomial of a lower degree, with a zero among the coefficients of z": make(_deal((1, 2, 0), r=(7, 8, 0))),
+        "A polynomial with p(0) = 0": make(_deal((0, 2, 3))),
+    }
+    invalid = {
+        "A ciphertext under another label": make(VALID, label=fill(2)),
+        "A ciphertext for another threshold": make(VALID, recipients=lower),
+        "A ciphertext with the digest of other recipients": make(_patch(VALID, 0, lower.digest)),
+        "A ciphertext that is readdressed": make(_patch(VALID, 0, lower.digest), recipients=lower),
+        "A changed body": make(VALID[:-1] + bytes([VALID[-1] ^ 1])),
+        "An extended body": make(VALID + b"\0"),
+        "A polynomial of too high a degree": make(cubic),
+        "A polynomial of too high a degree, without the last coefficient of z": make(cubic[:BODY_START]),
+        "A ciphertext with two shares of one key swapped": make(_patch(VALID, 65, VALID[98:131] + VALID[65:98])),
+        "A negated share": make(_patch(VALID, 32, bytes([VALID[32] ^ 1]))),
+        "A share that is not on the curve": make(_patch(VALID, 32, OFF_CURVE)),
+        "A share of zero bytes": make(_patch(VALID, 32, bytes(33))),
+        "A share with the prefix of an uncompressed point": make(_patch(VALID, 32, b"\4")),
+        "A share whose x is not reduced": make(_patch(VALID, 33, (FIELD_MODULUS + 1).to_bytes(32))),
+        "A challenge of zero": make(_patch(VALID, CHALLENGE_START, bytes(32))),
+        "A challenge of q": make(_patch(VALID, CHALLENGE_START, Q.to_bytes(32))),
+        "A response of zero": make(_patch(VALID, CHALLENGE_START + 32, bytes(96))),
+        "A coefficient of z that is not reduced": make(_deal_unreduced()),
+        "A commitment at infinity": make(_deal_infinite_commitment()),
+        "A ciphertext that ends within z": make(VALID[: BODY_START - 1]),
+        "A ciphertext that is only a digest": make(VALID[:32]),
+    }
+    rows = ([(name, "H1.1", given) for name, given in group.items()] for group in (valid, invalid))
+    return list_validity_cases(_run_verification, lambda given: given, *rows)
+
+
+def _run_decryption(given: Json) -> Json:
+    ciphertext = _verify(given)
+    shares = {each["index"]: from_hex(each["share"]) for each in given["shares"]}
+    verdicts = [pvss.is_valid_share(ciphertext, index, share) for index, share in shares.items()]
+    is_enough = all(verdicts) and len(shares) >= given["threshold"]
+    message = pvss.decrypt(ciphertext, shares) if is_enough else None
+    return {"valid": verdicts, "message": None if message is None else to_hex(message)}
+
+
+def _release(data: bytes, *indices: int, label: bytes = LABEL) -> dict[int, bytes]:
+    ciphertext = pvss.verify_ciphertext(data, label, RECIPIENTS)
+    return {index: pvss.create_share(ciphertext, index, get_decryption_key(HOLDERS[index])) for index in indices}
+
+
+def _prove(share: bytes, x: int, k: int = 11) -> bytes:
+    """Return a proof for share 0 of `VALID` that follows the protocol with these values."""
+    statement = pvss.make_statement(pvss.verify_ciphertext(VALID, LABEL, RECIPIENTS), 0, share)
+    c = pvss.hash_to_scalar(Tag.PVSS_SHARE, statement, pvss.combine((k, pvss.G)), pvss.combine((k, share)))
+    return share + c.to_bytes(32) + ((k + c * x) % Q).to_bytes(32)
+
+
+def _list_decryption_cases() -> Iterator[Case]:
+    def make(name: str, rules: str, data: bytes, shares: Mapping[int, bytes], valid: bool, opens: bool) -> Case:
+        listed = [{"index": index, "share": to_hex(share)} for index, share in shares.items()]
+        given = _describe() | {"ciphertext": to_hex(data), "shares": listed}
+        found = _run_decryption(given)
+        expected = (valid, to_hex(MESSAGE) if opens else None)
+        assert (all(found["valid"]), found["message"]) == expected, f"the specification contradicts the case: {name}"
+        return Case(name, rules, given, not opens)
+
+    for indices in ((0, 1, 2), (3, 1, 0), (1, 2, 3), (0, 1, 2, 3)):
+        yield make(f"The shares {indices} decrypt", "H2.1 H2.2", VALID, _release(VALID, *indices), True, True)
+    good, x = _release(VALID, 0, 1, 2), int.from_bytes(get_decryption_key(0))
+    other_nonce = good | {0: _prove(good[0][:33], x)}
+    yield make("A proof with another nonce is valid", "H2.1 H2.2", VALID, other_nonce, True, True)
+    for subject, data in (
+        ("p(0) = 0", _deal((0, 2, 3), bytes(24))),
+        ("a body under another key", _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, LABEL, pvss.combine((2, pvss.G))))),
+        ("a body under the key of another label", _deal((1, 2, 3), pvss.encrypt_body(MESSAGE, fill(2), pvss.G))),
+        ("a body of 15 bytes", _deal((1, 2, 3), bytes(15))),
+    ):
+        yield make(f"A ciphertext with {subject} has no message", "H2.3", data, _release(data, 0, 1, 3), True, False)
+    # The same polynomial under another label gives the same points, so only the proofs differ.
+    first, relabelled = _deal((1, 2, 3)), pvss.deal((1, 2, 3), (7, 8, 9), b"", fill(2), RECIPIENTS)
+    shares = _release(relabelled, 0, label=fill(2))
+    yield make("A share that was proven under another label is invalid", "H2.1", first, shares, False, False)
+    point, c = good[0][:33], good[0][33:65]
+    halved = pvss.combine((pow(2, -1, Q), VALID[32:65]))
+    for subject, index, share in (
+        ("Another point with a proof by the share's key", 0, _prove(pvss.G, x)),
+        ("A point that another key decrypted and proved", 0, _prove(halved, 2)),
+        ("A negated point", 0, bytes([point[0] ^ 1]) + good[0][1:]),
+        ("The share of another index of the same key", 1, good[2]),
+        ("The share of another ciphertext", 0, _release(first, 0)[0]),
+        ("A point that is not on the curve", 0, OFF_CURVE + good[0][33:]),
+        ("A challenge of zero", 0, _patch(good[0], 33, bytes(32))),
+        ("A response of zero", 0, point + c + bytes(32)),
+        ("A response of q", 0, point + c + Q.to_bytes(32)),
+        ("A proof whose commitments are at infinity", 0, point + c + (int.from_bytes(c) * x % Q).to_bytes(32)),
+        ("A share of 96 bytes", 0, good[0][:-1]),
+        ("A share of 98 bytes", 0, good[0] + b"\0"),
+    ):
+        yield make(f"{subject} is invalid", "H2.1", VALID, {index: share}, False, False)
+
+
+def _run_allocation(given: Json) -> Json:
+    keys = [from_hex(given["keys"][index % len(given["keys"])]) for index in range(len(given["powers"]))]
+    validators = (
+        Validator(f"v{index}", index.to_bytes(32), power, index, encryption_key=key)
+        for index, (power, key) in enumerate(zip(given["powers"], keys, strict=True))
+    )
+    if (allocation := allocate_shares(Committee(0, tuple(validators), ZERO_DIGEST))) is None:
+        return {"valid": False}
+    counts = " ".join(str(allocation.holders.count(index)) for index in range(len(keys)))
+    recipients = allocation.recipients
+    return {"valid": True, "counts": counts, "threshold": recipients.threshold, "digest": to_hex(recipients.digest)}
+
+
+def _list_allocation_cases() -> Iterator[Case]:
+    keys = [to_hex(get_encryption_key(index)) for index in range(3)]
+    for name, powers in (
+        ("A single validator holds the only share", [5]),
+        ("Three equal validators are all needed", [1, 1, 1]),
+        ("Four equal validators have one share each", [1, 1, 1, 1]),
+        ("The largest powers are rounded exactly", [U32_MAX] * 3 + [U32_MAX - 1]),
+        ("The scale grows until the faulty validators hold less than half", [4, 1, 1, 1]),
+        ("Validators with little power get no share", [100, 90, 80, 1, 2, 3]),
+        ("A fraction of exactly two thirds is rounded up", [2, 2, 4, 4]),
+        ("The bound counts part of a validator that is too large to be faulty", [10, 10]),
+        ("128 equal validators have one share each", [2] * 128),
+        ("128 validators have skewed powers", [1 + 99 // (1 + index) for index in range(128)]),
+        ("128 validators have two powers", [2] * 100 + [9] * 28),
+    ):
+        yield Case(name, "H3.2", {"powers": powers, "keys": keys})
+    for subject, key in (("no key", b""), ("a key off the curve", OFF_CURVE), ("a short key", pvss.G[:32])):
+        given = {"powers": [100, 100, 100, 1], "keys": [*keys, to_hex(key)]}
+        yield Case(f"A committee in which a validator has {subject} has no recipients", "H3.1", given, True)
+
+
+_RECIPIENTS = "`keys` has the public key of each share, `threshold` is t, and `label` has 32 bytes."
+HANDLERS = [
+    Handler(
+        "pvss_encryption",
+        f"""Encrypt a message and create all decryption shares, with the recommended derivations of H1 and H2.
+        Input: {{keys, threshold, label, message, seed, secret_keys (one for each share)}}.
+        {_RECIPIENTS}
+        Output: {{ciphertext, shares}}.""",
+        _run_encryption,
+        _list_encryption_cases,
+    ),
+    Handler(
+        "pvss_verification",
+        f"""Verify a ciphertext (H1). Input: {{keys, threshold, label, ciphertext}}.
+        {_RECIPIENTS}
+        Output: {{valid}}.""",
+        _run_verification,
+        _list_verification_cases,
+    ),
+    Handler(
+        "pvss_decryption",
+        f"""Verify decryption shares of a valid ciphertext, and decrypt it (H2).
+        Input: {{keys, threshold, label, ciphertext, shares: [{{index, share}}]}}.
+        {_RECIPIENTS}
+        Output: {{valid (one boolean for each share), message}}. The message is null if a share is invalid, if there
+        are fewer than the threshold, or if the ciphertext has no message.""",
+        _run_decryption,
+        _list_decryption_cases,
+    ),
+    Handler(
+        "share_allocation",
+        """Allocate the shares of a committee (H3).
+        Input: {powers, keys}. Validator i has the encryption key keys[i mod the number of keys].
+        Output: {valid (whether the committee has recipients)}, and if so {counts (the number of shares of each
+        validator, separated by spaces), threshold, digest (the recipients digest)}.""",
+        _run_allocation,
+        _list_allocation_cases,
+    ),
+]
