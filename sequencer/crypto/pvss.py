@@ -31,6 +31,7 @@ from sequencer.crypto.hashing import DIGEST_BYTES, Tag, hash_tagged
 
 POINT_BYTES = 33
 SCALAR_BYTES = 32
+SEED_BYTES = 32
 SHARE_BYTES = POINT_BYTES + 2 * SCALAR_BYTES
 """The size of a decryption share with its proof."""
 
@@ -72,7 +73,12 @@ def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes)
         label: 32 public bytes, without which the ciphertext is invalid.
         recipients: The holders of the shares.
         seed: 32 secret random bytes. Anyone who learns them can confirm a guess of the plaintext.
+
+    Raises:
+        ValueError: The seed has another length. With a short one, anyone could test guesses of the plaintext.
     """
+    if len(seed) != SEED_BYTES:
+        raise ValueError(f"seed must be {SEED_BYTES} secret random bytes, got {len(seed)} bytes")
     entropy, count = hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext), recipients.threshold
     scalars = [_hash_to_scalar(Tag.PVSS_NONCE, entropy, index.to_bytes(2)) for index in range(2 * count)]
     polynomial, mask = scalars[:count], scalars[count:]

@@ -69,6 +69,12 @@ def test_reused_seed_gives_unrelated_shares_for_another_plaintext_or_label() -> 
     assert len({each[32 : 32 + POINT_BYTES] for each in (DATA, *others)}) == 3
 
 
+@pytest.mark.parametrize("seed", [b"", SEED[:31], SEED + b"\0"])
+def test_seed_of_another_length_is_refused(seed: bytes) -> None:
+    with pytest.raises(ValueError, match="seed must be 32"):
+        pvss.encrypt(MESSAGE, LABEL, RECIPIENTS, seed)
+
+
 def test_sharing_of_too_high_a_degree_is_invalid() -> None:
     """Different subsets of such shares would give different secrets."""
     data = pvss.deal(range(1, 7), range(11, 17), b"", LABEL, RECIPIENTS)
