@@ -16,6 +16,7 @@ from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash,
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceIs, Operation, OutputReference
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind
 from sequencer_spec.types.inbox import SegmentVote
@@ -272,9 +273,15 @@ def _list_message_cases() -> list[Case]:
         channel, number = routes[type(body)]
         return channel, (number, body)
 
+    def sync(*shares: ValidatorShares) -> tuple[str, object]:
+        return send(messages.SyncResponse((FinalizedBlock(HEADER, None, (), shares),), None, 1, 9, None))
+
     rule = "messages#peer-messages.1"
     valid = [(f"The message {type(body).__name__} on its channel", rule, send(body)) for body in bodies]
+    valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
     violations = {
+        "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
+        "A block with the shares of 129 validators": sync(*[ValidatorShares(0, b"")] * 129),
         "The unknown number 19": ("data", (19, ())),
         "A vote on the data channel": ("data", (4, vote)),
         "A batch on the votes channel": ("votes", (10, BATCH)),
