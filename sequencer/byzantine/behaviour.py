@@ -35,6 +35,8 @@ class Behaviour:
     name = "honest"
     needs_epochs = False
     """Whether it acts only when an epoch ends."""
+    needs_encrypted = False
+    """Whether it acts only on blocks with encrypted bundles."""
     is_member_only = True
     """If false, it also acts outside the committee and sees the messages of other epochs."""
 

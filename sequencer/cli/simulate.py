@@ -47,6 +47,10 @@ def simulate(
         Literal["never", "mixed", "always"] | None,
         Option(help="Which seeds have short epochs and a changing committee (default mixed: every third seed)."),
     ] = None,
+    encrypted: Annotated[
+        Literal["never", "mixed", "always"] | None,
+        Option(help="Which seeds have encrypted bundles (default mixed: two seeds in five)."),
+    ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
@@ -66,7 +70,7 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
     minimized, and replay files are written to .sequencer/replays.
     """
-    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external, epochs)
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external, epochs, encrypted)
     campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
@@ -100,6 +104,7 @@ class NetworkFlags:
     behaviours: str | None
     external: Literal["never", "mixed", "always"] | None
     epochs: Literal["never", "mixed", "always"] | None
+    encrypted: Literal["never", "mixed", "always"] | None
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
@@ -108,7 +113,7 @@ class NetworkFlags:
         from sequencer.simulation.faults.plan import ALL_FAULTS
         from sequencer.simulation.options import SimulationOptions
 
-        base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed", epochs="mixed")
+        base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed", epochs="mixed", encrypted="mixed")
         powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
         faults, behaviours = base.faults, base.behaviours
         if self.faults == "none":
@@ -128,6 +133,7 @@ class NetworkFlags:
             behaviours=behaviours,
             external=self.external or base.external,
             epochs=self.epochs or base.epochs,
+            encrypted=self.encrypted or base.encrypted,
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:

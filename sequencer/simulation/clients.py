@@ -13,6 +13,7 @@ import random
 from collections.abc import Callable, Container, Sequence
 
 from sequencer.simulation.checkers.history import RunHistory
+from sequencer.simulation.encryption import EncryptingClients
 from sequencer.simulation.reference import ReferenceInterpreter
 from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
@@ -57,6 +58,7 @@ class Clients(Observer):
         history: RunHistory,
         check: Callable[[bytes], CheckedItem],
         reference: ReferenceInterpreter,
+        encrypting: EncryptingClients | None = None,
     ) -> None:
         self.bundles: dict[Digest, Bundle] = {}
         """Every well-formed bundle that was submitted, by id."""
@@ -68,6 +70,7 @@ class Clients(Observer):
         self._history = history
         self._check = check
         self._reference = reference
+        self._encrypting = encrypting
         self._nodes: Sequence[SimulatedNode] = ()
         self._unconfirmed: dict[Digest, tuple[Bundle, bytes]] = {}
         self._request = 0
@@ -82,6 +85,8 @@ class Clients(Observer):
         self._nodes, self._reliable = nodes, reliable
         self._scheduler.call_at(START_US, self._submit_next)
         self._scheduler.call_at(START_US + RETRY_US, self._retry)
+        if self._encrypting is not None:
+            self._encrypting.start(nodes, self._register, STOP_US)
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         if isinstance(message, Proposal) and message.header.is_closing and message.header.epoch > self._closing_epoch:
@@ -137,11 +142,18 @@ class Clients(Observer):
         item = self.workload.make_item(max(self._history.log, default=0))
         checked = self._check(item)
         if isinstance(checked, SignedBundle):
-            self.bundles[checked.id] = checked.bundle
-            self._markers.setdefault(_find_marker(checked.bundle), set()).add(checked.id)
+            self._register(checked.bundle)
+            if self._encrypting is not None:
+                checked = self._encrypting.maybe_encrypt(checked)
+                item = checked.item_bytes
+                self._register(checked.bundle)
             if self._must_be_included(checked.bundle):
                 self._unconfirmed[checked.id] = (checked.bundle, item)
         return item
+
+    def _register(self, bundle: Bundle) -> None:
+        self.bundles[bundle.id] = bundle
+        self._markers.setdefault(_find_marker(bundle), set()).add(bundle.id)
 
     def _must_be_included(self, bundle: Bundle) -> bool:
         """Return whether the bundle is funded and never expires, so the network must eventually include it."""

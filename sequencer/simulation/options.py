@@ -84,6 +84,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Which seeds have external rollups and their executors. "mixed" selects the odd seeds."""
     epochs: Literal["never", "mixed", "always"] = "never"
     """Which seeds have short epochs and a changing committee. "mixed" selects the seeds that leave 2 modulo 3."""
+    encrypted: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have encrypted bundles. "mixed" selects the seeds that leave 3 or 4 modulo 5."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
@@ -98,6 +100,11 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
         is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
         return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
+
+    def has_encrypted(self, seed: int) -> bool:
+        """Return whether the seed has encrypted bundles, which a chosen behaviour that needs them implies."""
+        is_chosen = any(BEHAVIOURS[name].needs_encrypted for name in self.behaviours)
+        return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
 
     def has_l1(self, seed: int) -> bool:
         """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""

@@ -48,7 +48,7 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     is_named = options.byzantine and (options.behaviours or mutant)
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
-    kinds = f" --external {options.external} --epochs {options.epochs}"
+    kinds = f" --external {options.external} --epochs {options.epochs} --encrypted {options.encrypted}"
     mutant_flag = f" --mutant {mutant}" if mutant else ""
     return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{kinds}{mutant_flag}"
 

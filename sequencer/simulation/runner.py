@@ -62,6 +62,8 @@ class CampaignResult:
     fired: Counter[str] = field(default_factory=Counter)
     external: Counter[str] = field(default_factory=Counter)
     """What the seeds with external rollups exercised."""
+    encrypted: Counter[str] = field(default_factory=Counter)
+    """The encrypted bundles by outcome."""
     seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
@@ -87,6 +89,7 @@ class CampaignResult:
         self.violations.extend((result.seed, violation) for violation in result.violations)
         self.fired.update(result.fired)
         self.external.update(result.external)
+        self.encrypted.update(result.encrypted)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
@@ -126,6 +129,7 @@ class CampaignResult:
                 for seed, violation in self.violations
             ],
             "external": dict(sorted(self.external.items())),
+            "encrypted": dict(sorted(self.encrypted.items())),
             "fired": dict(sorted(self.fired.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 
 from p2p.addresses import encode_peer_id
+from sequencer.crypto.pvss import derive_public_key
 from sequencer.crypto.signatures import SCHEME
 from sequencer.ethereum.transaction import get_address
 from sequencer.replica.config import ReplicaConfig
@@ -27,6 +28,7 @@ from sequencer.simulation.checkers.assets import AssetChecker
 from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker
 from sequencer.simulation.checkers.bounds import BoundsChecker
 from sequencer.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
+from sequencer.simulation.checkers.encryption import DecryptionChecker, SecrecyChecker
 from sequencer.simulation.checkers.epoch_history import EpochHistory
 from sequencer.simulation.checkers.epoch_router import EpochRouter
 from sequencer.simulation.checkers.epochs import EpochChecker
@@ -41,6 +43,7 @@ from sequencer.simulation.checkers.submissions import SubmissionChecker
 from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.simulation.checkers.waiting import WaitChecker
 from sequencer.simulation.clients import STOP_US, Clients
+from sequencer.simulation.encryption import POOR_BALANCE, EncryptingClients, make_decryption_key
 from sequencer.simulation.executors.cluster import ExecutorCluster
 from sequencer.simulation.executors.workload import NetworkWorkload
 from sequencer.simulation.faults.fault import Fault
@@ -117,6 +120,8 @@ class SeedResult:
     """The newest protocol actions; empty unless the seed failed."""
     external: dict[str, int]
     """How often each feature of external rollups was exercised; empty if the seed has none."""
+    encrypted: dict[str, int]
+    """The encrypted bundles by outcome; empty if the seed has none."""
 
 
 class Simulation:
@@ -135,6 +140,7 @@ class Simulation:
         self._verifier = scheme.make_verifier()
         self._has_external = options.has_external(seed)
         self._has_epochs = options.has_epochs(seed)
+        self._has_encrypted = options.has_encrypted(seed)
         self._size = options.count_nodes(seed)
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
@@ -150,13 +156,14 @@ class Simulation:
             self.roles.byzantine,
             options.behaviours,
             self._has_epochs,
+            self._has_encrypted,
         )
         """The names of each Byzantine validator's behaviours."""
         self.adversary = SimulatedAdversary(self.roles.byzantine)
         self.observers = Observers()
         if self.roles.byzantine:
             self.observers.add(self.adversary)
-        self._attach_checkers(allocation)
+        self._attach_checkers(scheme, allocation)
         profile, followers = self._rng.choice(DELAY_PROFILES), EXECUTOR_COUNT * self._has_external
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         environment = Environment(
@@ -205,7 +212,7 @@ class Simulation:
             self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes), self._has_epochs
         )
 
-    def _attach_checkers(self, allocation: GenesisAllocation) -> None:
+    def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
         size, history = self._size, self.history
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
@@ -217,7 +224,13 @@ class Simulation:
             workload = NetworkWorkload.create(self.genesis, allocation, rng, reference)
         assets = AssetChecker(history, allocation, self._check_item)
         clients_rng = random.Random(f"{self.seed}/clients")
-        self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference)
+        encrypting, self.decryption, encryption_observers = None, None, tuple[Observer, ...]()
+        if self._has_encrypted:
+            rng = random.Random(f"{self.seed}/encryption")
+            encrypting = EncryptingClients(self.scheduler, rng, workload, scheme.make_signer("poor"))
+            self.decryption = DecryptionChecker(history, encrypting.submissions)
+            encryption_observers = (SecrecyChecker(history, encrypting), self.decryption, encrypting)
+        self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference, encrypting)
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
@@ -233,6 +246,7 @@ class Simulation:
             history,
             self.epochs,
             EpochRouter(history, self._make_epoch_checkers),
+            *encryption_observers,
             OrderChecker(history),
             PrefixChecker(history, size),
             assets,
@@ -264,7 +278,7 @@ class Simulation:
     def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
         self.history.owners[signer.public_key] = index
-        keys = PrivateKeys(signer, make_l1_key(index))
+        keys = PrivateKeys(signer, make_l1_key(index), make_decryption_key(index) if self._has_encrypted else None)
         config = ReplicaConfig(self.genesis, (keys,), self._verifier, cached_check=self._check_item)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
@@ -295,6 +309,8 @@ class Simulation:
             self._check_bounds(0)
         self._run_until(HEAL_US)
         self.progress.record_heal()
+        if self.decryption is not None:
+            self.decryption.watch(self.scheduler, [*self.correct, *self.executors.nodes])
         self._run_until(HEAL_US + PROGRESS_US)
         if not self.history.has_failed:
             self.progress.check_after_heal(self.correct)
@@ -374,6 +390,7 @@ class Simulation:
             enabled=self._get_enabled(),
             last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
+            encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
         )
 
 
@@ -393,7 +410,11 @@ def make_genesis(
         validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
     if options.has_l1(seed):
         validators = [replace(each, l1_address=get_address(make_l1_key(i))) for i, each in enumerate(validators)]
-    operators = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
+    balances = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
+    if options.has_encrypted(seed):
+        for index, each in enumerate(validators):
+            validators[index] = replace(each, encryption_key=derive_public_key(make_decryption_key(index)))
+        balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
         rng, options.count_tolerated_faulty(), options.has_external(seed)
@@ -406,7 +427,7 @@ def make_genesis(
         scheme=SCHEME,
         validators=tuple(validators),
         rollups=allocation.rollups,
-        fee_balances=tuple(sorted((*allocation.fee_balances, *operators))),
+        fee_balances=tuple(sorted((*allocation.fee_balances, *balances))),
         parameters=parameters,
         l1=L1_CONFIG if options.has_l1(seed) else None,
     )

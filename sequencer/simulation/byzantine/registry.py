@@ -66,13 +66,18 @@ def draw_behaviours(
     members: frozenset[ValidatorIndex],
     names: tuple[str, ...],
     has_epochs: bool = False,
+    has_encrypted: bool = False,
 ) -> dict[ValidatorIndex, tuple[str, ...]]:
     """Assign behaviours from `names`, or from all behaviours if it is empty, to each validator in `members`.
 
     Each validator normally gets one or two. If the members have more voting power than the protocol tolerates, each
     gets all of them, so that they can collude to violate an invariant.
     """
-    allowed = names or tuple(name for name, each in BEHAVIOURS.items() if has_epochs or not each.needs_epochs)
+    allowed = names or tuple(
+        name
+        for name, each in BEHAVIOURS.items()
+        if (has_epochs or not each.needs_epochs) and (has_encrypted or not each.needs_encrypted)
+    )
     exceeds_tolerance = committee.get_power(members) > committee.fault_power
     return {member: allowed if exceeds_tolerance else _draw_names(rng, allowed) for member in sorted(members)}
 

@@ -33,7 +33,7 @@ class InboxChecker(Observer):
         if block.header.height != self._height + 1 or block.header.height not in self._history.log:
             return
         self._height += 1
-        results = iter(block.results)
+        results = iter(block.results[len(block.plaintexts) :])
         for item in map(self._check_item, self._history.get_items(self._height)):
             if next(results).status is Status.COMMIT and isinstance(item, CertifiedSegment):
                 for entry in item.segment.entries:
@@ -51,7 +51,10 @@ class InboxChecker(Observer):
         elif not isinstance(entry, ForcedItem):
             if result.item_id != compute_entry_id(index, entry) or result.status is Status.INADMISSIBLE:
                 self._history.report_shared("B4", self._height, f"entry {index} was not executed")
-        elif isinstance(forced := self._check_item(entry.item), SignedBundle):
+        elif isinstance(forced := self._check_item(entry.item), SignedBundle) and forced.bundle.is_encrypted:
+            if result.status is not Status.INADMISSIBLE:
+                self._history.report_shared("H4", self._height, f"forced item {index} is encrypted, but was admitted")
+        elif isinstance(forced, SignedBundle):
             is_excluded = result.item_id != forced.id or result.reason in _EXCLUSIONS
             if is_excluded or result.fee:
                 self._history.report_shared("B8", self._height, f"forced item {index} was charged or excluded")

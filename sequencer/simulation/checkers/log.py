@@ -28,7 +28,7 @@ class LogObserver(Observer, ABC):
         if block.header.height != self._height + 1 or block.header.height not in self._history.log:
             return
         self._height += 1
-        items = list(map(self._check_item, self._history.get_items(self._height)))
+        items = list(map(self._check_item, (*block.plaintexts, *self._history.get_items(self._height))))
         items += [entry for item in items if isinstance(item, CertifiedSegment) for _, entry in item.items]
         for item in items:
             if isinstance(item, SignedBundle):

@@ -102,7 +102,7 @@ class ExecutorChecker(Observer):
             yield f"aborted_{decision.reason.split(':')[0].lower()}"
         elif decision.item_id in self._reference.messages.delivered:
             yield "messages_delivered"
-        elif bundle is not None:
+        elif bundle is not None and not bundle.is_encrypted:
             features = {
                 "joint": bundle.decide_within and len(bundle.rollups) > 1,
                 "references": bundle.decide_within and bundle.has_references,
