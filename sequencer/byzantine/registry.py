@@ -10,6 +10,10 @@ from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.echoing_voter import EchoingVoter
 from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
+from sequencer.byzantine.false_shares import FalseShares
+from sequencer.byzantine.flooding_shares import FloodingShares
+from sequencer.byzantine.forging_share_server import ForgingShareServer
+from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.false_have import FalseHave
 from sequencer.byzantine.flooding_peer import FloodingPeer
 from sequencer.byzantine.forging_certifier import ForgingCertifier
@@ -36,9 +40,12 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         EpochForger,
         EquivocatingLeader,
         FalseHave,
+        FalseShares,
         FloodingPeer,
+        FloodingShares,
         ForgingCertifier,
         ForgingServer,
+        ForgingShareServer,
         ForkingLane,
         LateProposer,
         OutOfTurnProposer,
@@ -47,6 +54,7 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         SilentLeader,
         StaleReplayer,
         TimestampManipulator,
+        WithheldShares,
         WithholdingLane,
         WrongParentLeader,
     )

@@ -217,7 +217,7 @@ class Simulation:
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        reference = self.reference = ReferenceInterpreter(self.genesis)
+        reference = self.reference = ReferenceInterpreter(self.genesis, self._verifier)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:

@@ -21,7 +21,7 @@ from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.types.effects import RespondToSubmission, SubmissionStatus
 from sequencer.types.evidence import Evidence, SignedDigest
 from sequencer.types.executed import ExecutedBlock
-from sequencer.types.peer_messages import MESSAGE_NUMBERS, EvidenceMessage, Hello, PeerMessage
+from sequencer.types.peer_messages import MESSAGE_NUMBERS, DecryptionShares, EvidenceMessage, Hello, PeerMessage
 from sequencer.types.recovery import VoteRecord
 from sequencer.types.vote import Certificate, Vote
 
@@ -158,6 +158,8 @@ def _identify(message: PeerMessage) -> tuple[int, bytes]:
             return message.evidence.number, message.evidence.digests[-1]
         case SignedDigest():
             return message.number, message.digest
+        case DecryptionShares():
+            return message.height, sha256(message.shares).digest()
         case Hello():
             return message.view, message.finalized_digest
         case _:

@@ -11,6 +11,10 @@ from sequencer.byzantine.closing_withholder import ClosingWithholder
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
+from sequencer.byzantine.false_shares import FalseShares
+from sequencer.byzantine.flooding_shares import FloodingShares
+from sequencer.byzantine.forging_share_server import ForgingShareServer
+from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.false_have import FalseHave
 from sequencer.byzantine.flooding_peer import FloodingPeer
 from sequencer.byzantine.forging_certifier import ForgingCertifier
@@ -53,6 +57,10 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         BoundaryLeader,
         ClosingWithholder,
         EpochForger,
+        FalseShares,
+        WithheldShares,
+        ForgingShareServer,
+        FloodingShares,
     )
 }
 """Every behaviour by its command-line name. Reordering the entries changes the behaviours that each seed draws."""

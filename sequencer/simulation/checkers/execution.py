@@ -83,7 +83,7 @@ class ExecutionChecker(Observer):
         self._height = height
         self._check_commitment(block)
         items = [(item, self._check_item(item)) for item in self._history.get_items(height)]
-        expected = self._reference.apply(finalized.header, items)
+        expected = self._reference.apply(finalized.header, items, finalized.shares)
         for decision in block.decisions:
             self._count(decision.item_id, height)
         if block.results != expected:
