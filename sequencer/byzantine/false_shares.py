@@ -27,7 +27,7 @@ class FalseShares(Behaviour):
 
 
 def falsify_shares(shares: bytes, rng: Random) -> bytes:
-    """Return one validator's shares with a wrong point, a wrong proof or a wrong length. The other shares stay valid."""
+    """Return one validator's shares with a wrong point, a wrong proof or a wrong length. The others stay valid."""
     start = rng.randrange(0, len(shares), SHARE_BYTES)
     before, share, after = shares[:start], shares[start : start + SHARE_BYTES], shares[start + SHARE_BYTES :]
     other_point = derive_public_key(rng.randint(1, 2**255).to_bytes(32)) + share[POINT_BYTES:]

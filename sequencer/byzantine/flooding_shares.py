@@ -1,4 +1,4 @@
-"""A validator that sends decryption shares for blocks that do not exist yet, which its peers cannot verify (H7, I11)."""
+"""A validator that sends decryption shares for blocks that do not exist yet, which peers cannot verify (H7, I11)."""
 
 from __future__ import annotations
 

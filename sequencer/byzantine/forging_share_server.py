@@ -31,7 +31,9 @@ class ForgingShareServer(Behaviour):
         if not isinstance(message, SyncResponse):
             return (effect,)
         blocks = tuple(replace(block, shares=self._corrupt(block.shares)) for block in message.blocks)
-        first = message.first_shares and replace(message.first_shares, shares=self._corrupt(message.first_shares.shares))
+        first = message.first_shares and replace(
+            message.first_shares, shares=self._corrupt(message.first_shares.shares)
+        )
         forged = replace(message, blocks=blocks, first_shares=first)
         return (effect,) if forged == message else (Send(effect.peer, self.track(forged)),)
 

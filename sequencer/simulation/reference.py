@@ -10,21 +10,37 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
+from sequencer.codec import decode as decode_node_object
 from sequencer.codec import encode
+from sequencer.crypto.signatures import Verifier, verify_ed25519
 from sequencer.types.accusation import Accusation
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.block import BlockHeader
+from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import MessageDelivery
+from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ListedEntry
-from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle, check_plaintext
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Digest
 from sequencer_spec.encoding import decode
+from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.vm import BlockPosition
-from sequencer_spec.types import attestation, block, bundle, cross_rollup, genesis, inbox, item, outcome, staking
+from sequencer_spec.types import (
+    attestation,
+    block,
+    bundle,
+    cross_rollup,
+    encryption,
+    genesis,
+    inbox,
+    item,
+    outcome,
+    staking,
+)
 
 
 @lru_cache(maxsize=1_024)
@@ -65,13 +81,24 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
 class ReferenceInterpreter(Interpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
-    def __init__(self, network: Genesis) -> None:
+    def __init__(self, network: Genesis, verifier: Verifier = verify_ed25519) -> None:
+        """`verifier` checks the signatures of decrypted bundles."""
         super().__init__(translate(network, genesis.Genesis))
+        self._rules, self._verifier = network.item_rules, verifier
 
-    def apply(self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]]) -> tuple[ItemResult, ...]:
+    def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
+        outer = decode_node_object(encode_spec_object(encrypted), Bundle, "bundle")
+        return _translate_item(check_plaintext(data, outer, self._rules, self._verifier))
+
+    def apply(
+        self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()
+    ) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
         self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
-        results = self.apply_block(BlockPosition(header.height, header.time_ms, header.is_closing), translated)
+        position = BlockPosition(header.height, header.time_ms, header.is_closing)
+        results = self.apply_block(
+            position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
+        )
         return tuple(
             ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
         )

@@ -11,14 +11,13 @@ from sequencer.byzantine.closing_withholder import ClosingWithholder
 from sequencer.byzantine.conflicting_voter import ConflictingVoter
 from sequencer.byzantine.epoch_forger import EpochForger
 from sequencer.byzantine.equivocating_leader import EquivocatingLeader
-from sequencer.byzantine.false_shares import FalseShares
-from sequencer.byzantine.flooding_shares import FloodingShares
-from sequencer.byzantine.forging_share_server import ForgingShareServer
-from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.false_have import FalseHave
+from sequencer.byzantine.false_shares import FalseShares
 from sequencer.byzantine.flooding_peer import FloodingPeer
+from sequencer.byzantine.flooding_shares import FloodingShares
 from sequencer.byzantine.forging_certifier import ForgingCertifier
 from sequencer.byzantine.forging_server import ForgingServer
+from sequencer.byzantine.forging_share_server import ForgingShareServer
 from sequencer.byzantine.forking_lane import ForkingLane
 from sequencer.byzantine.late_proposer import LateProposer
 from sequencer.byzantine.out_of_turn_proposer import OutOfTurnProposer
@@ -26,6 +25,7 @@ from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
 from sequencer.byzantine.silent_leader import SilentLeader
 from sequencer.byzantine.stale_replayer import StaleReplayer
 from sequencer.byzantine.timestamp_manipulator import TimestampManipulator
+from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.withholding_lane import WithholdingLane
 from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
 from sequencer.simulation.byzantine.slow_reader import SlowReader
