@@ -137,6 +137,7 @@ class ViewChange:
         if state.signer.can_sign and rules.may_finalize(record, state.view, state.finality.view, min_view):
             self.cast_vote(record, VoteKind.FINALIZE, certificate.digest, now)
         record.mark_seen(now.mono_ms)
+        # mutant: shares_released_when_notarized
         state.tree.pin(certificate.digest)
         state.get_or_fetch_header(certificate.digest, certificate.signers, now.mono_ms)
 

@@ -522,6 +522,7 @@ class Replica:
         """Verify synced blocks and pass on their shares, batches and headers (R2, H10)."""
         pipeline = self._components.pipeline
         blocks = self._block_sync.verify_response(peer, response, pipeline.delivered, pipeline.lacks_shares)
+        # mutant: shares_not_synced
         self._components.shares.on_sync_response(peer, response, now)
         if response.commitment is not None and response.commitment.epoch == self._committee.epoch:
             self._certifier.on_certificate(response.commitment)

@@ -331,6 +331,7 @@ def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: 
         if bundle.is_system or any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
             detail = "must not address the system or an execution client to be encrypted"
             return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
+        # mutant: plaintext_binding_unchecked
         if checked.nonces != (((encrypted.payer, encrypted.channel), encrypted.sequence),):
             detail = "must have the payer, channel and sequence number of the encrypted bundle"
             return Rejection(Reason.BAD_BINDING, "item.body", detail)

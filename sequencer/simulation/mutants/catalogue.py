@@ -409,6 +409,35 @@ _EPOCHS = (
     Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
 )
 
+_WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
+_ENCRYPTION = (
+    Mutant(
+        "shares_released_when_notarized",
+        "H7",
+        Edit("$_", "state.finality.advance(certificate)"),
+        killed_by=("I25",),
+        options=_WITH_ENCRYPTION,
+    ),
+    Mutant(
+        "rejected_bundle_decrypted",
+        "H7",
+        Edit(
+            "$ROUND($ALLOCATION, $VALID)",
+            "$ROUND($ALLOCATION, $VALID + [c for b, a in zip(bundles, self._admissions)"
+            " if isinstance(a, Rejection) and (c := self._verify(_Admitted(b, 0)))])",
+        ),
+        killed_by=("I25",),
+        options=_WITH_ENCRYPTION,
+    ),
+    Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
+    Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
+    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares")),
+    Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
+    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), options=_byzantine("withheld_shares")),
+    Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
+    Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -417,6 +446,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "evidence": _EVIDENCE,
     "reserves": _RESERVES,
     "epochs": _EPOCHS,
+    "encryption": _ENCRYPTION,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
