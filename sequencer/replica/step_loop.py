@@ -56,11 +56,12 @@ class StepLoop:
         components, lag = self._components, self._advance(effects, now)
         components.mempool.on_certified(components.certifier.certified_height, now)
         effects.extend(components.checks.output.drain())
-        self._collect_shares(effects)
         self._poll_epoch_end(effects, now)
         self._poll_sync(effects, now)
         self._collect(components.lanes.output.effects, effects)
         self._collect_consensus(effects, now)
+        # This node's own vote may have completed the finalization, which a crash could undo until it is logged (H7).
+        self._collect_shares(effects)
         self._collect(components.certifier.output.effects, effects)
         self._collect(components.l1_certifier.effects, effects)
         effects.extend(components.mempool.output.responses.drain())
@@ -237,17 +238,16 @@ class StepLoop:
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
-        if pipeline.has_more or (pipeline.lacks_shares and self._exchange_shares(effects, now)):
+        if pipeline.has_more or (pipeline.lacks_shares and self._exchange_shares(now)):
             self._is_continuing = True
             effects.append(out.Continue())
         return finished
 
-    def _exchange_shares(self, effects: list[out.Effect], now: Instant) -> bool:
+    def _exchange_shares(self, now: Instant) -> bool:
         """Begin the exchange for the paused block, and return whether the shares at hand already suffice (H7)."""
         components, pending = self._components, self._components.engine.decryption_round
         assert pending is not None
         components.shares.on_round(pending, components.alarm is None, now)
-        self._collect_shares(effects)
         return pending.is_complete
 
     def _on_executed(self, done: FinishedBlock, effects: list[out.Effect], now: Instant) -> None:
