@@ -25,6 +25,7 @@ from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
 from sequencer.byzantine.silent_leader import SilentLeader
 from sequencer.byzantine.stale_replayer import StaleReplayer
 from sequencer.byzantine.timestamp_manipulator import TimestampManipulator
+from sequencer.byzantine.unscreened_lane import UnscreenedLane
 from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.withholding_lane import WithholdingLane
 from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
@@ -54,6 +55,7 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         SilentLeader,
         StaleReplayer,
         TimestampManipulator,
+        UnscreenedLane,
         WithheldShares,
         WithholdingLane,
         WrongParentLeader,

@@ -25,6 +25,7 @@ from sequencer.byzantine.selective_finalizer import SelectiveFinalizer
 from sequencer.byzantine.silent_leader import SilentLeader
 from sequencer.byzantine.stale_replayer import StaleReplayer
 from sequencer.byzantine.timestamp_manipulator import TimestampManipulator
+from sequencer.byzantine.unscreened_lane import UnscreenedLane
 from sequencer.byzantine.withheld_shares import WithheldShares
 from sequencer.byzantine.withholding_lane import WithholdingLane
 from sequencer.byzantine.wrong_parent_leader import WrongParentLeader
@@ -61,6 +62,7 @@ BEHAVIOURS: dict[str, type[Behaviour]] = {
         WithheldShares,
         ForgingShareServer,
         FloodingShares,
+        UnscreenedLane,
     )
 }
 """Every behaviour by its command-line name. Reordering the entries changes the behaviours that each seed draws."""
