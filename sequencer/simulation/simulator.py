@@ -67,6 +67,7 @@ from sequencer.simulation.runtime.peers import find_route
 from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.simulation.trace import Recorder, Trace
+from sequencer.simulation.workload import Workload
 from sequencer.types.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.types.genesis import Genesis, GenesisValidator
 from sequencer.types.item import check_item
@@ -129,6 +130,8 @@ class Simulation:
 
     account_count = ACCOUNTS
     """The number of client accounts."""
+    encrypting: EncryptingClients | None = None
+    decryption: DecryptionChecker | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -224,13 +227,10 @@ class Simulation:
             workload = NetworkWorkload.create(self.genesis, allocation, rng, reference)
         assets = AssetChecker(history, allocation, self._check_item)
         clients_rng = random.Random(f"{self.seed}/clients")
-        encrypting, self.decryption, encryption_observers = None, None, tuple[Observer, ...]()
-        if self._has_encrypted:
-            rng = random.Random(f"{self.seed}/encryption")
-            encrypting = EncryptingClients(self.scheduler, rng, workload, scheme.make_signer("poor"))
-            self.decryption = DecryptionChecker(history, encrypting.submissions)
-            encryption_observers = (SecrecyChecker(history, encrypting), self.decryption, encrypting)
-        self.clients = Clients(self.scheduler, clients_rng, workload, history, self._check_item, reference, encrypting)
+        encryption_observers = self._make_encryption_observers(scheme, workload) if self._has_encrypted else ()
+        self.clients = Clients(
+            self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting
+        )
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
@@ -262,6 +262,12 @@ class Simulation:
             self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
         ):
             self.observers.add(observer)
+
+    def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
+        rng = random.Random(f"{self.seed}/encryption")
+        self.encrypting = EncryptingClients(self.scheduler, rng, workload, scheme.make_signer("poor"))
+        self.decryption = DecryptionChecker(self.history, self.encrypting.submissions)
+        return SecrecyChecker(self.history, self.encrypting), self.decryption, self.encrypting
 
     def _make_epoch_checkers(self, epoch: EpochHistory) -> Iterator[Observer]:
         """Yield the checkers of one instance of consensus."""
