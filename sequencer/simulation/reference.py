@@ -6,13 +6,12 @@ the node's stateless checks, because simulations use a cheaper signature scheme.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any
 
 from sequencer.codec import decode as decode_node_object
 from sequencer.codec import encode
-from sequencer.crypto.signatures import Verifier, verify_ed25519
 from sequencer.types.accusation import Accusation
 from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.block import BlockHeader
@@ -81,12 +80,14 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
 class ReferenceInterpreter(Interpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
-    def __init__(self, network: Genesis, verifier: Verifier = verify_ed25519) -> None:
-        """`verifier` checks the signatures of decrypted bundles."""
+    def __init__(self, network: Genesis, verifier: Callable[[bytes, bytes, bytes], bool] | None = None) -> None:
+        """`verifier` checks the signatures of decrypted bundles, unless they are real Ed25519 signatures."""
         super().__init__(translate(network, genesis.Genesis))
         self._rules, self._verifier = network.item_rules, verifier
 
     def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
+        if self._verifier is None:
+            return super().check_plaintext(data, encrypted)
         outer = decode_node_object(encode_spec_object(encrypted), Bundle, "bundle")
         return _translate_item(check_plaintext(data, outer, self._rules, self._verifier))
 
