@@ -314,7 +314,8 @@ class BlockSync:
         self._pruned.add(peer)
 
     def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
-        self._retry_ms = now.mono_ms + (MIN_BLOCKED_MS // 4 if is_blocked else 0)
+        # A valid response need not contain the shares, so it does not guarantee progress (I14).
+        self._retry_ms = now.mono_ms + (MIN_BLOCKED_MS // 4 if is_blocked or self._lacks_shares else 0)
         candidates = [peer for peer, height in sorted(self._heights.items()) if is_blocked or height > delivered]
         if not candidates:
             return None

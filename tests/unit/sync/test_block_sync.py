@@ -66,6 +66,14 @@ def test_R2_valid_response_is_accepted() -> None:
     assert respond(BLOCKS) == tuple(BLOCKS)
 
 
+def test_I14_block_that_still_lacks_shares_after_a_response_is_not_requested_again_at_once() -> None:
+    sync = make_sync(100)
+    assert sync.poll(0, 0, at(0), lacks_shares=True) is not None
+    assert sync.verify_response(1, SyncResponse(tuple(BLOCKS), None), BLOCKS[0].header, lacks_shares=True)
+    assert sync.poll(0, 0, at(1), lacks_shares=True) is None
+    assert sync.poll(0, 0, at(MIN_BLOCKED_MS // 4), lacks_shares=True) is not None
+
+
 def test_R2_response_with_a_gap_switches_peers_without_a_ban() -> None:
     """A correct peer may be responding to a request made before a restart that lost blocks."""
     sync = make_sync(100, 100)
