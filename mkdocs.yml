@@ -64,6 +64,7 @@ nav:
       - Applications:
           - guides/bundles.md
           - guides/evm.md
+          - guides/encrypted-bundles.md
           - guides/margin.md
           - guides/markets.md
           - guides/accounts.md

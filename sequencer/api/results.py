@@ -85,7 +85,10 @@ class SimulationResponse(Struct, frozen=True):
     """The predicted outcome of a transaction if it were the only item of the block after `height`."""
 
     predicted_status: PredictedStatus
-    """`unknown` if no evaluated leg fails, but a rollup is unevaluated or a dependency is undecided."""
+    """`unknown` if no evaluated leg fails, but a rollup is unevaluated or a dependency is undecided.
+
+    An admissible encrypted bundle is `unknown` as well, and its `fee` excludes that of its plaintext.
+    """
     height: U64
     reason: str
     fee: Amount
@@ -244,6 +247,12 @@ class BundleReceiptResponse(Struct, frozen=True):
     waited_for: tuple[WaitInfo, ...]
     certificates: tuple[VerdictCertificateInfo, ...]
     failures: tuple[FailureInfo, ...]
+    is_encrypted: bool
+    """Whether this is an encrypted bundle. It commits if its plaintext is admitted, whatever that then does (H9)."""
+    plaintext_id: Hex32 | None
+    """The id of an encrypted bundle's plaintext, once that is an item of a block. It is unproven."""
+    is_decrypted: bool
+    """Whether this is the plaintext of an encrypted bundle."""
     is_final: bool
     proof: Hex | None
     finality: Finality | None = None
@@ -370,6 +379,8 @@ class BlockResponse(Struct, frozen=True):
     rollups: tuple[NamespaceInfo, ...]
     results: tuple[ItemResultInfo, ...]
     outcomes: tuple[OutcomeInfo, ...]
+    plaintext_count: int
+    """How many of the first `results` are the plaintexts of the block's encrypted bundles (H8)."""
     items: tuple[Hex, ...] | UnsetType | None = UNSET
     """Present only on request. None if the items are pruned."""
 

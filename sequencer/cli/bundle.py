@@ -17,6 +17,7 @@ from sequencer.cli.bundle_trace import explain, format_failure, format_steps, li
 from sequencer.cli.common import (
     BundleId,
     CommandError,
+    EncryptFlag,
     JsonFlag,
     PassphraseFile,
     RpcUrl,
@@ -25,10 +26,12 @@ from sequencer.cli.common import (
     require_known,
 )
 from sequencer.cli.keyring import is_ethereum_address
+from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 
 if TYPE_CHECKING:
     from sequencer.cli.wallet import Wallet
+    from sequencer.sdk.client import Client
 
 MAX_DRAFT_BYTES = 1 << 20
 WAIT_SECONDS = 30
@@ -154,7 +157,10 @@ def send(
     keys: KeyFiles = None,
     preflight: Annotated[bool, Option("--preflight", help="Reject the bundle if it would abort now.")] = False,
     no_wait: AbortIfContended = False,
+    encrypt: EncryptFlag = False,
     wait: Wait = True,
+    genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
@@ -163,9 +169,15 @@ def send(
 
     The chain id, sequence number, validity window and access sets are filled in if omitted. An abort is a normal
     outcome and exits with 0.
+
+    With --encrypt, `no_wait` defaults to true, and `fee` is the sum of both fees. A remote node also needs --genesis or
+    --trust, so that it cannot choose the keys.
     """
+    if encrypt and preflight:
+        raise CommandError("--preflight cannot be used with --encrypt, because a dry run would reveal the bundle")
     draft = _read_draft(file) | ({"no_wait": True} if no_wait else {})
-    print_result(_submit(url, draft, keys, passphrase_file, wait, preflight), as_json)
+    client = make_client(url, genesis_file, trust)
+    print_result(_submit(url, draft, keys, passphrase_file, wait, preflight, encrypt, client), as_json)
 
 
 @bundle_app.command()
@@ -263,14 +275,22 @@ def _submit(
     passphrase_file: Path | None,
     wait: bool,
     preflight: bool = False,
+    encrypt: bool = False,
+    client: Client | None = None,
 ) -> dict[str, object]:
     """Send a draft or a signed transaction, and return the fields to display."""
-    from sequencer.api.encoding import to_json
+    from sequencer.api.encoding import to_hex, to_json
     from sequencer.cli.wallet import run_with_wallet
 
     async def submit(wallet: Wallet) -> Any:
+        if encrypt:
+            # Until the order is final, the user gets only the id that is safe to send to a node.
+            submitted, item = await wallet.submit_encrypted(draft)
+            result = to_json(await wallet.wait(item, WAIT_SECONDS) if wait else submitted)
+            return {**result, "encrypted_id": to_hex(submitted.id)}
         submitted = await wallet.submit(draft, preflight)
         return to_json(await wallet.wait(submitted.id, WAIT_SECONDS) if wait else submitted)
 
-    response = run_with_wallet(url, keys, passphrase_file, submit)
-    return {name: response[name] for name in ("id", "status", "height", "index", "reason", "fee") if name in response}
+    response = run_with_wallet(url, keys, passphrase_file, submit, client)
+    shown = ("id", "encrypted_id", "status", "height", "index", "reason", "fee")
+    return {name: response[name] for name in shown if name in response}

@@ -22,6 +22,10 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     steps = []
     if (position := receipt["ordered_at"]) is not None:
         steps.append(f"height {position['height']}: ordered at index {position['index']}")
+    if receipt["is_decrypted"]:
+        steps.append("decrypted after its block was finalized")
+    if receipt["plaintext_id"]:
+        steps.append(f"decrypted to {receipt['plaintext_id']}")
     template = "leg {index} on {rollup}: transaction {leg_hash} from {signer}"
     steps += map(template.format_map, list_ethereum_legs(receipt))
     steps += [f"depends on bundle {dependency}" for dependency in receipt["deps"] or ()]
@@ -50,8 +54,18 @@ def format_failure(failure: Mapping[str, Any]) -> str:
 
 def explain(receipt: Mapping[str, Any]) -> str:
     """Explain the bundle's current status in a sentence or two."""
+    from sequencer.api.errors import explain_decryption_abort
+
     code, _, detail = (receipt["reason"] or "").partition(":")
     match receipt["status"], code:
+        case "committed", _ if receipt["is_encrypted"]:
+            return (
+                f"The plaintext was admitted. See its outcome with `sequencer bundle trace {receipt['plaintext_id']}`."
+            )
+        case "aborted", _ if receipt["is_encrypted"]:
+            return f"The encrypted bundle paid its fee. {explain_decryption_abort(receipt['reason'])}"
+        case "inadmissible" | "expired" | "replaced", _ if receipt["is_decrypted"]:
+            return explain_decryption_abort(f"BAD_PLAINTEXT:{code}")
         case "committed", _:
             return "All legs took effect."
         case "expired", _:

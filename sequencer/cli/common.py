@@ -81,6 +81,9 @@ FreezeDelay = Annotated[
     int | None,
     Option(metavar="SECONDS", min=1, max=2**63, help="How long the network may ignore its L1 inbox (default 7 days)."),
 ]
+EncryptFlag = Annotated[
+    bool, Option("--encrypt", help="Hide the bundle from all nodes until its position is final, for a second fee.")
+]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
 
 

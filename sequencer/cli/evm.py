@@ -9,11 +9,22 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 from typer import Argument, Option
 
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, RpcUrl, resolve_url
+from sequencer.cli.common import (
+    CommandError,
+    EncryptFlag,
+    ExitCode,
+    JsonFlag,
+    PassphraseFile,
+    RpcUrl,
+    reject_options,
+    resolve_url,
+)
+from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_result
 from sequencer.errors import LocalError
 
 if TYPE_CHECKING:
+    from sequencer.sdk.client import Client
     from sequencer.sdk.evm import Call, EvmClient, Outcome
 
 FAUCET_WEI = 100 * 10**18
@@ -35,6 +46,13 @@ def bundle(
         int | None,
         Option(metavar="N", min=0, max=2**64 - 1, help="Give each leg this limit, and send even a bundle that fails."),
     ] = None,
+    encrypt: EncryptFlag = False,
+    payer: Annotated[
+        str | None, Option(metavar="ACCOUNT", help="Key name, key file or devnet account that pays for --encrypt.")
+    ] = None,
+    passphrase_file: PassphraseFile = None,
+    genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -43,26 +61,39 @@ def bundle(
     ROLLUP is a name or a chain id. TO, SIG and ARGS are those of `cast send`, and SIG may be hex calldata. Without
     --gas-limit, a bundle whose simulation aborts is not sent. The exit code is 1 after an abort.
 
+    --encrypt needs --payer and --gas-limit. With a remote node, it also needs --genesis or --trust.
+
     \b
     Example:
       sequencer evm bundle --private-key $KEY \\
         --leg evm-a $TOKEN 'transfer(address,uint256)' $BOB 5 \\
         --leg evm-b $BOB --value 1ether
     """
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.keys import read_passphrase
     from sequencer.sdk.evm import RevertedError
 
+    if not encrypt:
+        reject_options("requires --encrypt", payer=payer)
+    elif simulate or gas_limit is None:
+        raise CommandError("--encrypt needs --gas-limit and excludes --simulate, because a simulation reveals the legs")
+    elif payer is None:
+        raise CommandError("--encrypt needs --payer, the sequencer account that pays for the encrypted bundle")
     calls = parse_legs(words, parse_key("--private-key", private_key), gas_limit)
 
     async def send(client: EvmClient) -> tuple[Outcome, list[str]]:
         names = [client.get_rollup(call.rollup).name for call in calls]
         try:
+            if payer is not None:
+                wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
+                return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts.get(payer)), names
             return await (client.simulate if simulate else client.send_bundle)(calls), names
         except RevertedError as error:
             if error.outcome is None:
                 raise
             return error.outcome, names
 
-    outcome, names = _run_with_client(url, send)
+    outcome, names = _run_with_client(url, send, make_client(url, genesis_file, trust))
     _print_outcome(outcome, names, as_json)
     if not outcome.is_committed:
         raise typer.Exit(ExitCode.CHECK_FAILED)
@@ -131,14 +162,17 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], as_json: bool) -> N
         }
         for rollup, each, leg in zip(rollups, hashes, outcome.legs, strict=False)
     ]
+    encryption = {}
+    if outcome.encrypted is not None:
+        encryption = {"encrypted_id": "0x" + outcome.encrypted.signed.id.hex(), "fee": str(outcome.encrypted.fee)}
     if as_json:
         result = {"status": status, "simulated": item is None, "id": bundle_hash, "height": outcome.height}
-        print_json({**result, "reason": outcome.reason, "revert": outcome.error, "legs": legs})
+        print_json({**result, **encryption, "reason": outcome.reason, "revert": outcome.error, "legs": legs})
         return
     fields: dict[str, object] = {
         "status": f"{status} at height {outcome.height}" if item else f"{status} in a simulation; nothing was sent"
     }
-    fields |= {name: text for name, text in (("reason", outcome.reason), ("bundle", bundle_hash)) if text}
+    fields |= {name: text for name, text in (("reason", outcome.reason), ("bundle", bundle_hash)) if text} | encryption
     for index, leg in enumerate(legs):
         result_text = leg["error"] or ("succeeded" if outcome.is_committed else "no effect")
         fields[f"leg {index}"] = "  ".join(
@@ -180,13 +214,15 @@ def _list_rollups(client: EvmClient) -> list[str]:
     return [rollup.name for rollup in client.rollups]
 
 
-def _run_with_client(url: str | None, action: Callable[[EvmClient], Awaitable[_T]]) -> _T:
+def _run_with_client(
+    url: str | None, action: Callable[[EvmClient], Awaitable[_T]], trusted: Client | None = None
+) -> _T:
     import trio
 
     from sequencer.sdk.evm import EvmClient
 
     async def run() -> _T:
-        async with EvmClient(resolve_url(url)) as client:
+        async with EvmClient(trusted or resolve_url(url)) as client:
             return await action(client)
 
     return trio.run(run)

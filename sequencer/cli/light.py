@@ -22,6 +22,7 @@ from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
     from sequencer.light import ForkError, LightClient
+    from sequencer.sdk.client import Client
     from sequencer.store.epoch_changes import EpochChangeStore
     from sequencer.types.genesis import Genesis
 
@@ -64,6 +65,19 @@ def format_time(time_ms: float) -> str:
     if time_ms > 2.2e14:
         return "never"
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
+
+
+def make_client(url: str | None, genesis_file: Path | None, trust: str | None) -> Client | None:
+    """Return an SDK client that continues from the saved state, or None if neither option is set."""
+    from sequencer.light import TrustedEpoch
+    from sequencer.sdk.client import Client
+
+    if genesis_file is None and trust is None:
+        return None
+    with follow_node(url, genesis_file, trust) as followed:
+        newest = followed.archive.get(followed.archive.end - 1)
+    start = None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
+    return Client(resolve_url(url), followed.genesis, trust=start)
 
 
 def get_state_directory(genesis: Genesis) -> Path:

@@ -24,13 +24,13 @@ from typing import Any, TypeVar
 import trio
 
 from sequencer.api import methods
-from sequencer.api.encoding import to_hex, to_json
+from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, resolve_url
-from sequencer.codec import U64_MAX
+from sequencer.codec import U64_MAX, decode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.devnet.ready import get_discovery_path
 from sequencer.errors import DecodeError
@@ -46,8 +46,10 @@ from sequencer.sdk.builder import (
     sign_bundle,
 )
 from sequencer.sdk.client import POLL_SECONDS, Client
+from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Backoff
+from sequencer.types.fees import compute_fee
 from sequencer.types.genesis import RollupKind
 from sequencer.types.item import SignedBundle, check_item, compute_item_id
 from sequencer.types.outcome import Status
@@ -80,6 +82,22 @@ class Wallet:
                 bundle["sequence"] = (await self.client.get_account(payer)).pending_sequences[bundle["channel"]]
             return await self._send(self.sign(bundle).item_bytes, preflight)
 
+    async def submit_encrypted(self, draft: Mapping[str, Any]) -> tuple[TransactionStatus, EncryptedItem]:
+        """Like `submit`, but encrypt the transaction. The wallet needs the payer's key even for a signed one."""
+        genesis = self.client.genesis
+        bundle = None if is_signed(draft) else await self.complete({"no_wait": True, **draft})
+        signed = decode(read_item(draft, genesis), SignedBundle, "$.item") if bundle is None else self.sign(bundle)
+        payer = next((each for each in self.accounts.values() if each.address == signed.bundle.payer), None)
+        if payer is None:
+            raise CommandError("the payer must sign the encrypted bundle; pass its key with --key", "unknown_key")
+        async with _lock_payer(payer.address):
+            account = await self.client.get_account(payer.address)
+            if bundle is not None and draft.get("sequence") is None:
+                signed = self.sign(bundle | {"sequence": account.pending_sequences[bundle["channel"]]})
+            item = await self.client.encrypt(signed, payer)
+            item.check_funds(account.fee_balance)
+            return await self._send(item.signed.item_bytes, preflight=False), item
+
     async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:
         try:
             submitted = await self._send_with_backoff(methods.SendParams(RawTransaction(item), preflight=preflight))
@@ -105,11 +123,17 @@ class Wallet:
                     raise
                 await trio.sleep(backoff.next_delay(error.retry_after_ms))
 
-    async def wait(self, bundle_id: Digest, seconds: float) -> TransactionInfo:
-        """Return the verified outcome of a submitted transaction, with the fee if the node reports it."""
-        receipt, fee = await self.client.wait_for_final(bundle_id, seconds), None
+    async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
+        """Return the verified outcome of a submitted transaction, with its total fee if the node reports it."""
+        if isinstance(sent, EncryptedItem):
+            receipt, bundle_id = await self.client.wait_for_plaintext(sent, seconds), sent.plaintext.id
+            encryption_fee = compute_fee(sent.signed.bundle, self.client.genesis.parameters)
+        else:
+            receipt, bundle_id, encryption_fee = await self.client.wait_for_final(sent, seconds), sent, 0
+        fee = None
         with suppress(ClientError, DecodeError):
-            fee = (await self.client.get_receipt(bundle_id)).fee
+            if (reported := (await self.client.get_receipt(bundle_id)).fee) is not None:
+                fee = Amount(reported + encryption_fee)
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return TransactionInfo(bundle_id, status, receipt.height, receipt.index, receipt.reason, fee)
 
@@ -259,13 +283,21 @@ async def _lock_payer(payer: Address) -> AsyncIterator[None]:
 
 
 def run_with_wallet(
-    url: str | None, keys: Sequence[str] | None, passphrase_file: Path | None, action: Callable[[Wallet], Awaitable[_T]]
+    url: str | None,
+    keys: Sequence[str] | None,
+    passphrase_file: Path | None,
+    action: Callable[[Wallet], Awaitable[_T]],
+    trusted: Client | None = None,
 ) -> _T:
-    """Connect to a node and run `action` with a wallet that can sign with `keys` and the node's devnet accounts."""
+    """Connect to a node and run `action` with a wallet that can sign with `keys` and the node's devnet accounts.
+
+    Without a `trusted` client, the genesis comes from the node.
+    """
 
     async def run() -> _T:
-        async with Client(resolve_url(url)) as client:
-            await client.fetch_genesis()
+        async with trusted or Client(resolve_url(url)) as client:
+            if trusted is None:
+                await client.fetch_genesis()
             return await action(await open_wallet(client, keys or (), read_passphrase(passphrase_file)))
 
     return trio.run(run)

@@ -107,12 +107,16 @@ def load(
 
 def bench(
     workload: Annotated[
-        Literal["transfer", "bundle", "data", "erc20"],
-        Option(help="Transfers, two-leg bundles, 512-byte data entries or ERC-20 transfers."),
+        Literal["transfer", "bundle", "data", "erc20", "encrypted"],
+        Option(
+            help="Transfers, two-leg bundles, 512-byte data entries, ERC-20 transfers or encrypted transfers."
+        ),
     ] = "transfer",
     rate: Annotated[
         float | None,
-        Option(metavar="N", help="Transactions or entries per second (default 500; data 5,000; erc20 200)."),
+        Option(
+            metavar="N", help="Transactions or entries per second (default 500; data 5,000; erc20 200; encrypted 5)."
+        ),
     ] = None,
     seconds: Annotated[float, Option(metavar="N", help="Duration of the run, or of each step of a sweep.")] = 10,
     accounts: Annotated[int, Option(metavar="N", help="Number of accounts that send and receive.")] = 10_000,
@@ -129,13 +133,22 @@ def bench(
     with 1 if an outcome is missing or unexpected, or if a sweep finds no rate that the network sustains.
     """
     from sequencer.devnet.bench.chart import draw_chart
+    from sequencer.devnet.bench.encryption import LOW_RATE, compare_latency
     from sequencer.devnet.bench.network import bench_network
     from sequencer.devnet.bench.sweep import find_peak, run_sweep
     from sequencer.devnet.bench.workloads import WORKLOADS
     from sequencer.devnet.load.generator import Phase
 
-    phase = Phase(WORKLOADS[workload].default_rate if rate is None else rate, seconds)
+    default_rate = LOW_RATE if workload == "encrypted" else WORKLOADS[workload].default_rate
+    phase = Phase(default_rate if rate is None else rate, seconds)
     settings = {"workload": workload, "validators": validators, "accounts": accounts}
+    if workload == "encrypted":
+        reject_options("cannot be used with --workload encrypted", sweep=sweep or None, chart=chart)
+        with bench_network("transfer", accounts, validators) as network:
+            comparison = compare_latency(network, phase)
+        print_result(settings | comparison.to_json(), as_json)
+        _require_clean([comparison.plain, comparison.encrypted])
+        return
     if not sweep:
         reject_options("requires --sweep", chart=chart)
         with bench_network(workload, accounts, validators) as network:

@@ -13,17 +13,20 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator
 
+from sequencer.codec import decode
 from sequencer.errors import DecodeError
+from sequencer.ethereum.transaction import ADDRESS_BYTES, InvalidTransactionError, decode_transaction
 from sequencer.execution.atomicity.evm_bundles import recover_failure
 from sequencer.replica.replica import Replica
 from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.store.block_reader import BlockReader, TransactionRow
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.types.bundle import Bundle
-from sequencer.types.evm_bundle import EvmBundle
+from sequencer.types.encrypted_bundle import compute_plaintext_marker
+from sequencer.types.evm_bundle import PLAINTEXT_MARKER_ADDRESS, EvmBundle, EvmItem
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, check_item
+from sequencer.types.item import CheckedItem, ItemKind, SignedBundle, check_item, peek_bundle_header
 from sequencer.types.leaves import decode_envelope_leaf
 from sequencer.types.outcome import Status
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height
@@ -42,6 +45,7 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
+    ordered = decided if row.decided_height == row.height else reader.get_executed(row.height)
     touched = bundle.rollups if bundle else evm_bundle.rollups if evm_bundle else ()
     roots = () if decided is None else tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
     trace = BundleTrace(
@@ -54,6 +58,8 @@ def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) 
         roots=roots,
         certificates=() if bundle is None else _find_certificates(reader, genesis, bundle, row),
         evm_bundle=evm_bundle,
+        plaintext_id=_find_plaintext(ordered, bundle) if ordered and bundle and is_admitted(row) else None,
+        is_decrypted=ordered is not None and row.result.index < len(ordered.plaintexts),
     )
     if evm_bundle is None or decided is None or trace.decision is None:
         return trace
@@ -93,6 +99,28 @@ def is_admitted(stored: BundleTrace | TransactionRow | None) -> bool:
 
 def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None:
     return next((decision for decision in decided.decisions if decision.item_id == bundle_id), None)
+
+
+def _find_plaintext(block: ExecutedBlock, encrypted: Bundle) -> Digest | None:
+    """Return the id of the plaintext that is bound to an admitted bundle, if that is an encrypted one (H5)."""
+    marker = compute_plaintext_marker(encrypted)
+    for item, result in zip(block.plaintexts if encrypted.is_encrypted else (), block.results, strict=False):
+        header = peek_bundle_header(item)
+        if marker == (_read_marker(item) if header is None else compute_plaintext_marker(header)):
+            return result.item_id
+    return None
+
+
+def _read_marker(item: bytes) -> Digest | None:
+    """Return the plaintext marker of an item's first Ethereum transaction, if it has one."""
+    if PLAINTEXT_MARKER_ADDRESS not in item:
+        return None
+    try:
+        transaction = decode_transaction(decode(item, EvmItem, "item").transactions[0], sender=bytes(ADDRESS_BYTES))
+    except (DecodeError, InvalidTransactionError):
+        return None
+    entries = (keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS)
+    return next((keys[0] for keys in entries if keys), None)
 
 
 def _find_certificates(
@@ -141,8 +169,8 @@ def _get_kind(leaf: bytes) -> int:
 
 
 def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
-    """Decode an item of the log. Its signatures are not verified again."""
-    return check_item(item, genesis.item_rules, _accept_any_signature)
+    """Decode an item of the log. Its signatures and its plaintext marker are not verified again."""
+    return check_item(item, genesis.item_rules, _accept_any_signature, _read_marker(item))
 
 
 def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:

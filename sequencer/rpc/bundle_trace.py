@@ -63,6 +63,9 @@ class BundleTrace:
     """Takes the place of `bundle` for Ethereum transactions. Their failure survives a restart."""
     evm_receipts: tuple[tuple[int, IncludedTransaction], ...] = ()
     """The block number and receipt of each of those transactions, once they are included."""
+    plaintext_id: Digest | None = None
+    """Set for an encrypted bundle whose plaintext passed the stateless checks (H8)."""
+    is_decrypted: bool = False
 
     @property
     def status(self) -> BundleStatus:

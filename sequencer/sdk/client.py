@@ -133,6 +133,7 @@ class Client(RpcCaller):
         self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
         self._channel_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
         self._committees: VerifiedCommittees | None = None
+        self._is_genesis_verified = genesis is not None
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -171,7 +172,7 @@ class Client(RpcCaller):
             )
         is_expiring = chain_id is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
-        self._committees = None
+        self._committees, self._is_genesis_verified = None, is_expiring
         return genesis
 
     async def sync_epochs(self) -> TrustedEpoch | None:
@@ -417,7 +418,11 @@ class Client(RpcCaller):
 
         Raises:
             VerificationError: No node proved them with a commitment that is at most `max_age_seconds` old.
+            LocalError: A remote node supplied the genesis, and with it every key.
         """
+        if not self._is_genesis_verified and not all(endpoint.is_local for endpoint in self.endpoints):
+            remedy = "pass a genesis or a chain id that you trust to the client, or --genesis to the command"
+            raise LocalError(f"encrypt: a remote node must not choose the keys; {remedy}", check="encrypt.genesis")
         if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
             return self._committees
         for _ in self.endpoints[1:]:

@@ -15,18 +15,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, Self, TypeAlias
 
 import anyio
 from anyio.abc import AsyncResource
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from sequencer.api.encoding import Hex32, from_json, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
-from sequencer.api.results import DROPPED_STATUSES
+from sequencer.api.results import DROPPED_STATUSES, AccountResponse
 from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.ethereum.binding import MARKER_GAS, add_marker, compute_binding
@@ -35,7 +35,9 @@ from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_addre
 from sequencer.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
-from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.builder import DEFAULT_VALID_HEIGHTS, Account
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, POLL_SECONDS, Client
+from sequencer.sdk.encryption import EncryptedItem, encrypt_item
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
     ClientError,
@@ -45,9 +47,18 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.transport import Endpoint
+from sequencer.types.bundle import BundleHeader
 from sequencer.types.claims import WITHDRAWALS_ADDRESS
 from sequencer.types.client_bundle import make_client_legs
-from sequencer.types.evm_bundle import EvmBundle, EvmTerms, compute_evm_bundle_id, hash_conditions
+from sequencer.types.encrypted_bundle import compute_plaintext_marker
+from sequencer.types.evm_bundle import (
+    PLAINTEXT_MARKER_ADDRESS,
+    EvmBundle,
+    EvmTerms,
+    compute_evm_bundle_id,
+    encode_evm_item,
+    hash_conditions,
+)
 from sequencer.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer.types.inbox import WEI_PER_GWEI
 from sequencer.types.outcome import Status
@@ -102,6 +113,12 @@ class SignedItem:
         """The bundle hash, or the hash of a plain transaction."""
         return compute_evm_bundle_id(self.hashes) if self.valid_until else self.hashes[0]
 
+    @property
+    def item_bytes(self) -> bytes:
+        """The encoding as an item."""
+        raws = [transaction.raw for transaction in self.transactions]
+        return encode_evm_item(raws, self.valid_until, expand_evm_conditions(self.conditions))
+
 
 @dataclass(frozen=True, slots=True)
 class LegResult:
@@ -128,6 +145,8 @@ class Outcome:
     item: SignedItem | None = None
     height: Height | None = None
     """The sequencer's block height. Like `item`, it is None for a simulation."""
+    encrypted: EncryptedItem | None = None
+    """The encrypted bundle that carried `item`, with the fee that its payer paid."""
 
     @property
     def error(self) -> str | None:
@@ -340,7 +359,9 @@ class EvmClient(AsyncResource):
         """
         if self.get_rollup(item.transactions[0].chain_id or 0).executors:
             return await self._wait_for_envelope(item, seconds)
-        receipt = await self.client.wait_for_final(item.id, seconds)
+        return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
+
+    async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         _check_covers(receipt, item.hashes)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
         legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
@@ -398,8 +419,12 @@ class EvmClient(AsyncResource):
             raise failures[0]
         return next(iter(reports), None)
 
-    async def transact(self, call: Call, *, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
-        """Sign and send a plain transaction, and wait for it. Raise `RevertedError` if it fails."""
+    async def transact(
+        self, call: Call, *, encrypt: bool = False, payer: Account | None = None, seconds: float = DEFAULT_WAIT_SECONDS
+    ) -> Outcome:
+        """Sign and send a single transaction, and wait for it. `send_bundle` describes the options and errors."""
+        if encrypt:
+            return await self._send_encrypted([call], payer, seconds, is_bundle=False)
         async with self._nonce_lock:
             await self.submit(item := await self.sign_transaction(call))
         return (await self.wait(item, seconds)).require_commit()
@@ -410,12 +435,85 @@ class EvmClient(AsyncResource):
         *,
         valid_until: int | None = None,
         conditions: Conditions = (),
+        encrypt: bool = False,
+        payer: Account | None = None,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> Outcome:
-        """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts."""
+        """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts.
+
+        With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
+        pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A
+        call without a nonce reveals its sender and rollup to the node. This may also raise `DecryptionError`.
+        """
+        if encrypt:
+            return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
         async with self._nonce_lock:
             await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
         return (await self.wait(item, seconds)).require_commit()
+
+    async def _send_encrypted(
+        self,
+        calls: Sequence[Call],
+        payer: Account | None,
+        seconds: float,
+        valid_until: int | None = None,
+        conditions: Conditions = (),
+        *,
+        is_bundle: bool = True,
+    ) -> Outcome:
+        if payer is None:
+            raise LocalError("payer: pass the sequencer account that pays for the encrypted bundle")
+        limits, keys = self._list_encrypted_limits(calls), [_require_key(call) for call in calls]
+        network_id, sent = self.client.genesis.chain_id, list[tuple[SignedItem, EncryptedItem]]()
+
+        async def sign(account: AccountResponse) -> EncryptedItem:
+            verified, height = await self.client.get_committees(), account.height
+            window = (height, height + DEFAULT_VALID_HEIGHTS)
+            header = BundleHeader(network_id, payer.address, 0, account.pending_sequences[0], *window)
+            marked = [add_plaintext_marker(transaction, header) for transaction in transactions]
+            if is_bundle:
+                default = max(verified.time_ms // 1_000, int(time.time())) + DEFAULT_VALID_SECONDS
+                item = bind_and_sign(
+                    network_id, marked, keys, default if valid_until is None else valid_until, conditions
+                )
+            else:
+                item = SignedItem((sign_transaction(marked[0], keys[0]),))
+            sent.append(
+                (item, encrypt_item(item.item_bytes, header, payer, self.client.genesis, verified, sum(limits)))
+            )
+            return sent[0][1]
+
+        # No node counts encrypted transactions in a pending nonce, so the next send must wait for this one.
+        async with self._nonce_lock:
+            await self._wait_for_earlier_transactions(calls, seconds)
+            transactions = await self._complete(calls, limits)
+            receipt = await self.client.transact_with(sign, payer.address, seconds=seconds)
+        ((item, encrypted),) = sent
+        return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
+
+    def _list_encrypted_limits(self, calls: Sequence[Call]) -> list[int]:
+        """Return the gas limits including the marker, or raise `LocalError` if the calls cannot be encrypted."""
+        if not calls:
+            raise LocalError("a bundle needs at least one call")
+        limits = []
+        for index, call in enumerate(calls):
+            if self.get_rollup(call.rollup).executors:
+                raise LocalError(f"calls[{index}].rollup: only calls on embedded EVM rollups can be encrypted")
+            if call.gas is None:
+                raise LocalError(f"calls[{index}].gas: set a limit, because an estimate would reveal the call")
+            limits.append(call.gas + MARKER_GAS)
+        return limits
+
+    async def _wait_for_earlier_transactions(self, calls: Sequence[Call], seconds: float) -> None:
+        """A plaintext runs first in its block, so it could overtake a pending transaction and be revealed in vain."""
+        accounts = {(self.get_rollup(call.rollup).name, call.sender) for call in calls if call.nonce is None}
+        deadline = anyio.current_time() + seconds
+        for rollup, sender in accounts:
+            pending = await self.get_nonce(rollup, sender)
+            while read_quantity(await self.request(rollup, "eth_getTransactionCount", sender, "latest"), "$") < pending:
+                if anyio.current_time() > deadline:
+                    raise LocalError(f"{to_hex(sender)} has pending transactions on {rollup}; wait or set the nonce")
+                await anyio.sleep(POLL_SECONDS)
 
     async def withdraw(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Outcome:
         """Withdraw ether to an L1 address, by default the sender's. It is payable once the epoch is anchored (B6)."""
@@ -500,6 +598,12 @@ def bind_and_sign(
     legs = zip(transactions, keys, strict=True)
     signed = tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs)
     return SignedItem(signed, valid_until, conditions)
+
+
+def add_plaintext_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
+    """Return an unsigned transaction that is valid only in the encrypted bundle of `header`, for `MARKER_GAS` (H5)."""
+    entry = (PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),))
+    return structs.replace(transaction, access_list=(*transaction.access_list, entry))
 
 
 def verify_proof(proof: bytes, light: LightClient, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:

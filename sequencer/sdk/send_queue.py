@@ -84,6 +84,7 @@ class _Transaction:
     tag: object
     channel: _Channel
     queued_at: float
+    plaintext_id: Digest | None
     is_exposed: bool = False
     is_in_flight: bool = False
     is_ordered: bool = False
@@ -145,6 +146,7 @@ class SendQueue:
         self._final_seconds = final_seconds
         self._failover_seconds = failover_seconds
         self._open: OrderedDict[Digest, _Transaction] = OrderedDict()
+        self._by_plaintext: dict[Digest, _Transaction] = {}
         self._channels: dict[tuple[Address, int], _Channel] = {}
         self._last_request = 0
         self._chain_time = 0.0
@@ -155,12 +157,22 @@ class SendQueue:
         return len(self._open)
 
     def add(
-        self, item: bytes, item_id: Digest, key: tuple[Address, int], sequence: int, tag: object, now: float
+        self,
+        item: bytes,
+        item_id: Digest,
+        key: tuple[Address, int],
+        sequence: int,
+        tag: object,
+        now: float,
+        plaintext_id: Digest | None = None,
     ) -> None:
-        """Queue a transaction of the (payer, channel) `key`. Raise `LocalError` if it is oversized or already open."""
+        """Queue a transaction of the (payer, channel) `key`. Raise `LocalError` if it is oversized or already open.
+
+        An encrypted bundle ends with the outcome of its plaintext, unless it aborts itself (H9).
+        """
         if len(item) > MAX_ITEM_BYTES:
             raise LocalError(f"item: has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed", check="item.size")
-        if item_id in self._open:
+        if item_id in self._open or plaintext_id in self._by_plaintext:
             raise LocalError(f"{item_id.hex()} is already queued; wait for its completion", check="item.id")
         channel = self._channels.get(key)
         if channel is None:
@@ -168,7 +180,9 @@ class SendQueue:
             channel = self._channels[key] = _Channel(home, self.nodes[home])
         if not channel.transactions and not channel.is_in_flight:
             channel.node = self._choose_node(channel.home, now)
-        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, channel, now)
+        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, channel, now, plaintext_id)
+        if plaintext_id is not None:
+            self._by_plaintext[plaintext_id] = transaction
         self.size_bytes += len(item)
         insort(channel.transactions, transaction, key=_get_sequence)
         self._schedule(channel)
@@ -258,9 +272,11 @@ class SendQueue:
         self._last_block_at = now
         dropped = []
         for result in block.transactions:
-            transaction = self._open.get(result.item_id)
+            transaction = self._open.get(result.item_id) or self._by_plaintext.get(result.item_id)
             if transaction is None:
                 continue
+            if transaction.plaintext_id and result.item_id == transaction.id and result.status is Status.COMMIT:
+                continue  # The plaintext was admitted and waits for its own outcome.
             transaction.is_exposed = True
             if result.status is Status.INADMISSIBLE:
                 if result.reason in _PERMANENT_REASONS:
@@ -389,6 +405,8 @@ class SendQueue:
 
     def _remove(self, transaction: _Transaction) -> None:
         del self._open[transaction.id]
+        if transaction.plaintext_id is not None:
+            del self._by_plaintext[transaction.plaintext_id]
         self.size_bytes -= len(transaction.item)
         self._unlink(transaction)
 

@@ -16,6 +16,7 @@ from sequencer.api import methods
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
 from sequencer.errors import DecodeError, LocalError
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, UnreachableError
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
@@ -142,34 +143,46 @@ class Sender:
     def is_full(self) -> bool:
         return len(self._queue) >= self._max_transactions or self._queue.size_bytes >= self._max_bytes
 
-    async def send(self, signed: ClientItem, tag: object = None) -> None:
+    async def send(self, signed: ClientItem | EncryptedItem, tag: object = None) -> None:
         """Like `send_nowait`, but wait while the queue is full."""
         await anyio.lowlevel.checkpoint()
         while self.is_full:
             await self._completed.wait()
         self.send_nowait(signed, tag)
 
-    def send_nowait(self, signed: ClientItem, tag: object = None) -> None:
+    def send_nowait(self, signed: ClientItem | EncryptedItem, tag: object = None) -> None:
         """Queue a transaction. Its `Completion` will carry `tag`.
 
-        The channel of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup.
+        The channel of an `EvmBundle` consists of the nonces of its first leg's sender on that leg's rollup. The
+        completion of an `EncryptedItem` has the id of the encrypted bundle and, unless that aborts, the outcome of
+        the plaintext.
 
         Raises:
             anyio.WouldBlock: The queue is full.
             LocalError: The transaction is oversized or already open, or the sender is closed.
         """
-        (payer, channel), sequence = signed.nonces[0]
-        self.send_raw_nowait(signed.item_bytes, signed.id, payer, channel, sequence, tag)
+        sent, plaintext_id = (
+            (signed.signed, signed.plaintext.id) if isinstance(signed, EncryptedItem) else (signed, None)
+        )
+        (payer, channel), sequence = sent.nonces[0]
+        self.send_raw_nowait(sent.item_bytes, sent.id, payer, channel, sequence, tag, plaintext_id)
 
     def send_raw_nowait(
-        self, item: bytes, item_id: Digest, payer: Address, channel: int, sequence: int, tag: object = None
+        self,
+        item: bytes,
+        item_id: Digest,
+        payer: Address,
+        channel: int,
+        sequence: int,
+        tag: object = None,
+        plaintext_id: Digest | None = None,
     ) -> None:
         """Like `send_nowait` for an encoded transaction. The other arguments must match its contents."""
         if self._is_closed:
             raise LocalError("the sender is closed; use it inside `async with open_sender(...)`")
         if self.is_full:
             raise anyio.WouldBlock
-        self._queue.add(item, item_id, (payer, channel), sequence, tag, anyio.current_time())
+        self._queue.add(item, item_id, (payer, channel), sequence, tag, anyio.current_time(), plaintext_id)
 
     async def drain(self) -> None:
         """Wait until every queued transaction has ended."""

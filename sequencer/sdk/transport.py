@@ -208,6 +208,11 @@ class Endpoint(RpcCaller):
             trust_env=False,
         )
 
+    @property
+    def is_local(self) -> bool:
+        """Whether the node runs on this machine."""
+        return re.match(r"(?i)https?://(localhost|127(\.\d+){3}|\[::1\])(:\d+)?/", self.url) is not None
+
     async def aclose(self) -> None:
         """Close the connections, even if the caller is cancelled. This does not block."""
         with anyio.CancelScope(shield=True):

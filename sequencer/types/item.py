@@ -249,7 +249,7 @@ def check_item(
 ) -> CheckedItem:
     """Decode an untrusted item and run every check that needs no state. This function never raises.
 
-    Only `check_plaintext` passes `plaintext_marker`.
+    An item that is not yet in the log gets a `plaintext_marker` only from `check_plaintext`.
     """
     if len(item) > MAX_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")

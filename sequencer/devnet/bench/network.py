@@ -89,6 +89,8 @@ class BenchNetwork:
     genesis: Genesis
     nodes: list[NodeProcess]
     generator: LoadGenerator
+    keys: Sequence[bytes]
+    """The private keys of the funded accounts."""
     bare_vm: BareVm | None = None
 
     def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
@@ -140,7 +142,8 @@ def bench_network(
     if not 2 <= accounts <= chosen.max_accounts:
         raise LocalError(f"--accounts: expected 2..{chosen.max_accounts}, got {accounts}")
     config = DevnetConfig(validators, chosen.rollups, seed=None)
-    network, traffic = chosen.prepare(config, [secrets.token_bytes(32) for _ in range(accounts)])
+    keys = [secrets.token_bytes(32) for _ in range(accounts)]
+    network, traffic = chosen.prepare(config, keys)
     options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
     with temporary_directory() as directory:
         homes = create(directory, config, options, network)
@@ -149,7 +152,7 @@ def bench_network(
         try:
             bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)
-            yield BenchNetwork(genesis, nodes, LoadGenerator(traffic, ACCEPT_SECONDS), bare_vm)
+            yield BenchNetwork(genesis, nodes, LoadGenerator(traffic, ACCEPT_SECONDS), keys, bare_vm)
         finally:
             trio.run(stop_nodes, nodes)
 

@@ -1,8 +1,9 @@
 """Sign and submit the bundles that the checker verifies.
 
-The workload covers built-in, external, data, EVM and anvil rollups, and one bundle in four is designed to abort. It
-spends from the devnet's `load` accounts and from the Ethereum accounts 1 to 8. Each sequence of an account has at most
-one undecided bundle, so a lost bundle cannot hide behind another, and a stalled chain bounds the backlog.
+The workload covers built-in, external, data, EVM and anvil rollups, and one bundle in four is designed to abort. One in
+three is encrypted, except on anvil rollups. The workload spends from the devnet's `load` accounts and from the Ethereum
+accounts 1 to 8. Each sequence of an account has at most one undecided bundle, so a lost bundle cannot hide behind
+another, and a stalled chain bounds the backlog.
 """
 
 from __future__ import annotations
@@ -12,12 +13,15 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import cycle
 from pathlib import Path
 from typing import Any
 
 from sequencer.api.encoding import to_hex
+from sequencer.codec import decode
+from sequencer.crypto.pvss import Recipients
 from sequencer.devnet.accounts import LOAD_ASSET
 from sequencer.devnet.chaos.client_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.devnet.chaos.invariants import Decision, Marker
@@ -31,14 +35,18 @@ from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.keys import read_key
 from sequencer.plugins import find_standard_operations
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
-from sequencer.sdk.evm import SignedItem, bind_and_sign
-from sequencer.types.bundle import Bundle, Equals
+from sequencer.sdk.evm import SignedItem, add_plaintext_marker, bind_and_sign
+from sequencer.types.bundle import Bundle, BundleHeader, Equals
 from sequencer.types.client_bundle import check_client_transactions, make_client_legs
-from sequencer.types.evm_bundle import EvmBundle, encode_evm_item
+from sequencer.types.committee import Committee, Validators, make_committee
+from sequencer.types.encrypted_bundle import make_encrypted_bundle
+from sequencer.types.evm_bundle import EvmBundle
 from sequencer.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.types.share_allocation import allocate_shares
 
 MAX_LEGS = 3
 ABORT_PERIOD = 4
+ENCRYPTION_PERIOD = 3
 VALID_HEIGHTS = 100_000
 NO_EXPIRY = 2**40
 EVM_GAS = 60_000
@@ -56,6 +64,8 @@ class Submission:
     item: bytes
     release: Callable[[Decision], None]
     """Makes the payer's next sequence number available."""
+    encrypted_id: str | None = None
+    """Set if `item` is an encrypted bundle. The marker then belongs to its plaintext."""
     sent_at: float = 0.0
     resend_at: float = 0.0
     accepted_by: str | None = None
@@ -91,7 +101,11 @@ class Workload:
                 "rollups: the checker needs a rollup with the VM key_value, transfer, amm, data, evm or anvil"
             )
         self.groups = {"+".join(rollup.name for rollup in group): group for group in groups}
-        self._turns = cycle([(group, turn) for turn in range(ABORT_PERIOD) for group in self.groups])
+        self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
+        self._recipients: deque[Recipients] = deque(maxlen=2)
+        """The newest two, which are those of the current and the next committee."""
+        self._add_recipients(self.genesis.committee)
+        self._refresh_at = 0.0
         self._height = call(url, "seq_status")["height"]
         self._channels: deque[tuple[Account, int, int]] = deque()
         for entry in ready["accounts"]:
@@ -116,12 +130,17 @@ class Workload:
 
     def send_next(self, validator: str, url: str) -> None:
         """Sign and submit one bundle, unless all payers are busy. Raise `CallError` if the submission fails."""
+        self._refresh_recipients(url)
         with self._lock:
-            group, turn = next(self._turns)
-            vm = self.groups[group][0].vm
-            if (vm != EVM_VM and not self._channels) or (vm in (EVM_VM, ANVIL_VM) and not self._evm_keys):
+            group, number = next(self._turns)
+            vm, turn = self.groups[group][0].vm, number % ABORT_PERIOD
+            encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients)
+            if ((vm != EVM_VM or encrypt) and not self._channels) or (vm in (EVM_VM, ANVIL_VM) and not self._evm_keys):
                 return
-            submission = {EVM_VM: self._sign_evm, ANVIL_VM: self._sign_client}.get(vm, self._sign_native)(group, turn)
+            if vm == ANVIL_VM:
+                submission = self._sign_client(group, turn)
+            else:
+                submission = (self._sign_evm if vm == EVM_VM else self._sign_native)(group, turn, encrypt)
             submission.sent_at = time.monotonic()
             submission.resend_at = submission.sent_at + RESEND_SECONDS
             self.submissions.append(submission)
@@ -138,12 +157,33 @@ class Workload:
     def record(self, decisions: Mapping[str, Decision]) -> None:
         """Note the outcomes of pending bundles."""
         with self._lock:
-            for bundle_id in [bundle_id for bundle_id in self._pending if bundle_id in decisions]:
-                submission = self._pending.pop(bundle_id)
-                submission.decided_at, submission.decision = time.monotonic(), decisions[bundle_id]
-                submission.release(submission.decision)
+            for bundle_id, submission in list(self._pending.items()):
+                encrypted = decisions.get(submission.encrypted_id or "")
+                decision = encrypted if encrypted and not encrypted.is_committed else decisions.get(bundle_id)
+                if decision is not None:
+                    del self._pending[bundle_id]
+                    submission.decided_at, submission.decision = time.monotonic(), decision
+                    submission.release(decision)
 
-    def _sign_native(self, group: str, turn: int) -> Submission:
+    def _refresh_recipients(self, url: str) -> None:
+        """Follow changes of the committee. The checker sends only to honest nodes, so it needs no proof."""
+        if time.monotonic() >= self._refresh_at:
+            self._refresh_at = time.monotonic() + RESEND_SECONDS
+            with suppress(CallError):
+                found = call(url, "seq_getNextCommittee")
+                validators = decode(bytes.fromhex(found["validators"][2:]), Validators, "validators")
+                self._add_recipients(make_committee(self.genesis.chain_id, found["epoch"], validators))
+
+    def _add_recipients(self, committee: Committee) -> None:
+        with self._lock:
+            if (allocation := allocate_shares(committee)) and allocation.recipients not in self._recipients:
+                self._recipients.append(allocation.recipients)
+
+    def _encrypt(self, submission: Submission, header: Bundle | BundleHeader, payer: Account, gas: int = 0) -> None:
+        bundle = make_encrypted_bundle(submission.item, header, self._recipients, secrets.token_bytes(32), gas)
+        submission.item, submission.encrypted_id = sign_bundle(bundle, [payer]).item_bytes, to_hex(bundle.id)
+
+    def _sign_native(self, group: str, turn: int, encrypt: bool) -> Submission:
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
         payer, channel, sequence = self._channels.popleft()
         key = f"kv/checker/{secrets.token_hex(8)}"
@@ -166,17 +206,34 @@ class Workload:
         bundle = builder.build(payer, sequence, self._height, channel=channel, valid_until=self._height + VALID_HEIGHTS)
         item = sign_bundle(bundle, [payer]).item_bytes
         marker = Marker(to_hex(bundle.id), key, tuple(legs), must_abort)
-        return Submission(group, marker, item, lambda _: self._channels.append((payer, channel, sequence + 1)))
+        submission = Submission(group, marker, item, lambda _: self._channels.append((payer, channel, sequence + 1)))
+        if encrypt:
+            self._encrypt(submission, bundle, payer)
+        return submission
 
-    def _sign_evm(self, group: str, turn: int) -> Submission:
+    def _sign_evm(self, group: str, turn: int, encrypt: bool) -> Submission:
         """Pay 1 wei to a new address on each rollup. The marker is the account that the payment creates."""
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
         key, recipient = self._evm_keys.popleft(), secrets.token_bytes(ADDRESS_BYTES)
-        signed = self._sign_payments(key, rollups, recipient, 1, must_abort)
-        item = encode_evm_item([leg.raw for leg in signed.transactions], NO_EXPIRY)
+        header = None
+        if encrypt:
+            payer, channel, sequence = self._channels.popleft()
+            window = (self._height, self._height + VALID_HEIGHTS)
+            header = BundleHeader(self.genesis.chain_id, payer.address, channel, sequence, *window)
+        signed = self._sign_payments(key, rollups, recipient, 1, must_abort, header)
         names = tuple(rollup.name for rollup in rollups)
         marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
-        return Submission(group, marker, item, lambda _: self._release_key(key, signed))
+
+        def release(decision: Decision) -> None:
+            if header is not None:
+                self._channels.append((payer, channel, sequence + 1))
+            has_run = header is None or decision.is_committed or decision.reason.startswith("NO:")
+            self._release_key(key, signed if has_run else None)
+
+        submission = Submission(group, marker, signed.item_bytes, release)
+        if header is not None:
+            self._encrypt(submission, header, payer, EVM_GAS * len(signed.transactions))
+        return submission
 
     def _sign_client(self, group: str, turn: int) -> Submission:
         """Pay on each anvil rollup as `client_state` describes.
@@ -213,7 +270,13 @@ class Workload:
         return Submission(group, marker, sign_bundle(envelope, [payer]).item_bytes, release)
 
     def _sign_payments(
-        self, key: bytes, rollups: list[Rollup], recipient: bytes, wei: int, must_abort: bool
+        self,
+        key: bytes,
+        rollups: list[Rollup],
+        recipient: bytes,
+        wei: int,
+        must_abort: bool,
+        encrypted: BundleHeader | None = None,
     ) -> SignedItem:
         payments = [(rollup, recipient) for rollup in rollups]
         if must_abort:
@@ -231,6 +294,8 @@ class Workload:
                     value=wei,
                 )
             )
+        if encrypted is not None:
+            legs = [add_plaintext_marker(leg, encrypted) for leg in legs]
         return bind_and_sign(self.genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)
 
     def _release_key(self, key: bytes, included: SignedItem | None) -> None:

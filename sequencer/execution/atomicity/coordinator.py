@@ -323,9 +323,21 @@ class Coordinator:
 
     def dry_run(self, bundle: Bundle) -> DryRunResult:
         """Predict the bundle's result as the next item without changing any state."""
+        if bundle.is_encrypted:
+            return self._dry_run_encrypted(bundle)
         if bundle.is_system:
             return self._dry_run_system_item(bundle)
         return dry_run_bundle(bundle, self._config, self._admission, self.runner, self._system)
+
+    def _dry_run_encrypted(self, bundle: Bundle) -> DryRunResult:
+        """Check only the admission, because no node can read the plaintext yet (H6)."""
+        checkpoint, parameters = self._system.checkpoint(), self._config.parameters
+        fee = fees.compute_fee(bundle, parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee, parameters)
+        self._system.revert(checkpoint)
+        if rejection is not None:
+            return DryRunResult(rejection, Status.INADMISSIBLE, rejection.reason.value, 0, ())
+        return DryRunResult(None, Status.PENDING, "", fee, ())
 
     def _dry_run_system_item(self, bundle: Bundle) -> DryRunResult:
         """Charge the fee tentatively, because it comes out of the balance that the operation spends."""

@@ -36,7 +36,7 @@ class DryRunResult:
     rejection: Rejection | None
     """The failed admission check if the status is INADMISSIBLE."""
     status: Status
-    """PENDING means that the outcome depends on an unevaluated rollup or an undecided dependency."""
+    """PENDING means that the outcome depends on an unevaluated rollup, an undecided dependency or a plaintext."""
     reason: str
     fee: int
     failures: tuple[LegFailure, ...]

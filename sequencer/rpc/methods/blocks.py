@@ -117,6 +117,7 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockR
             results.OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
             for leaf in block.outcomes
         ),
+        plaintext_count=len(block.plaintexts),
     )
 
 

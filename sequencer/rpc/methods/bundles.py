@@ -58,6 +58,9 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         waited_for=tuple(results.WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
         certificates=tuple(_make_certificate_infos(trace, genesis)),
         failures=make_failure_infos(trace.failures, genesis),
+        is_encrypted=bundle is not None and bundle.is_encrypted,
+        plaintext_id=trace.plaintext_id,
+        is_decrypted=trace.is_decrypted,
         is_final=proof is not None,
         proof=proof,
     )

@@ -13,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.encoding import to_json
+from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, start_devnet
 from tests.support.repository import ROOT
 from tests.support.tools import NODE_MODULES, needs_node
@@ -99,3 +101,22 @@ def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     *statuses, balance = run_node(package, "readme.js", NO_COLOR="1").split()
     assert statuses == ["committed"] * 3
     assert re.fullmatch(r"\d+n", balance)
+
+
+@pytest.mark.slow
+def test_receipts_of_an_encrypted_bundle_and_its_plaintext_verify(package: Path, rpc_url: str) -> None:
+    with SyncClient(rpc_url) as client:
+        genesis, payer = client.fetch_genesis(), Account(client.get_dev_accounts()[0].seed)
+        builder = BundleBuilder(genesis).add_leg("alpha", payer, [operation("set", "kv/secret", 1)])
+        signed = sign_bundle(builder.build(payer, 0, client.get_status().height, channel=9), [payer])
+        item = client.encrypt(signed, payer)
+        client.send(item.signed)
+        client.wait_for_plaintext(item)
+    legs = [{"rollup": leg.rollup, "digest": leg.digest} for leg in signed.bundle.legs]
+    items = [{"id": item.signed.id, "kind": 6, "legs": []}, {"id": signed.id, "kind": 1, "legs": legs}]
+    (package / "encrypted.js").write_text(
+        f"""import {{ Client }} from "sequencer-client";
+        const client = await Client.connect("{rpc_url}");
+        for (const item of {json.dumps(to_json(items))}) console.log((await client.waitForReceipt(item)).status);"""
+    )
+    assert run_node(package, "encrypted.js", NO_COLOR="1").split() == ["committed"] * 2

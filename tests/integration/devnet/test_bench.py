@@ -31,6 +31,13 @@ def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str
     assert list(tmp_path.iterdir()) == []
 
 
+def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
+    arguments = ["bench", "--workload", "encrypted", "--seconds", "1", "--accounts", "2", "--validators", "1", "--json"]
+    result = json.loads(subprocess.check_output([sys.executable, "-m", "sequencer", *arguments]))
+    assert result["sent"] == result["final"] == 5
+    assert result["p50_ratio"] == round(result["encrypted_p50_ms"] / result["plain_p50_ms"], 2)
+
+
 async def count_executed(network: BenchNetwork, url: str) -> int:
     """Sum the sequence numbers in a validator's state, which does not depend on the client's counts."""
     async with Client(url) as client:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import trio
 from eth_abi.abi import encode
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
+from sequencer.cli.bundle import EXAMPLE_DRAFT
 from sequencer.devnet.evm_genesis import derive_key
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from tests.support.devnet import DevnetProcess, start_devnet
@@ -86,6 +88,15 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
     expect(page.locator("#details h2")).to_have_text("Not found")
     search(page, digest)
     expect(page.locator("#details h2")).to_have_text("Block 1")
+
+
+def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: Page, tmp_path: Path) -> None:
+    (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
+    result = network.run_json("bundle", "send", str(file), "--encrypt")
+    page.goto(f"{network.ready['dashboard']}#{result['encrypted_id']}")
+    expect(page.get_by_role("heading", name="Encrypted bundle")).to_be_visible()
+    page.locator("#details").get_by_role("link", name=result["id"][:10]).click()
+    expect(page.locator("#details")).to_contain_text("decrypted after its block was finalized")
 
 
 def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetProcess, page: Page) -> None:

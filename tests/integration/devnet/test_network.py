@@ -14,6 +14,8 @@ import psutil
 import pytest
 import trio
 
+from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.devnet import Devnet
 from sequencer.light import VerifiedReceipt
 from sequencer.node.home import read_home
 from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
@@ -116,6 +118,26 @@ async def test_transaction_sent_to_every_validator_executes_once(devnet: DevnetP
         assert (await client.get_account(recipient.address)).fee_balance == 1_000 + len(urls) + 1
         assert (await client.get_account(payer.address)).sequences[0] == 2
     assert {(receipt.status, receipt.height) for receipt in receipts} == {(Status.COMMIT, receipts[0].height)}
+
+
+def test_encrypted_bundle_commits_through_a_full_node_while_a_validator_is_stopped(
+    devnet: DevnetProcess, tmp_path: Path
+) -> None:
+    (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
+    faults, url = Devnet.attach(devnet.ready_file), devnet.ready["full_nodes"][0]["rpc"]
+    faults.pause("val3")
+    try:
+        result = devnet.run_json("bundle", "send", str(file), "--encrypt", "--rpc", url)
+    finally:
+        faults.resume("val3")
+    encrypted, plaintext = (devnet.call(url, "seq_getBundleReceipt", id=result[name]) for name in ("encrypted_id", "id"))
+    assert (result["status"], encrypted["plaintext_id"], plaintext["is_decrypted"]) == ("committed", result["id"], True)
+    assert int(result["fee"]) == int(encrypted["fee"]) + int(plaintext["fee"])
+    block = devnet.call(url, "seq_getBlock", height=result["height"], items=True)
+    assert (block["plaintext_count"], block["results"][0]["id"]) == (1, result["id"])
+    assert len(block["items"]) == len(block["results"])
+    assert f"decrypted to {result['id']}" in devnet.run("bundle", "trace", result["encrypted_id"], "--rpc", url).stdout
+    faults.wait_until_synced("val3", ["val0"], 60)
 
 
 def test_receipt_of_a_transfer_verifies_against_the_genesis_file(devnet: DevnetProcess, tmp_path: Path) -> None:

@@ -18,8 +18,9 @@ from sequencer.devnet.api import Devnet, wait_until
 from sequencer.devnet.ports import find_free_addresses
 from sequencer.genesis_file import read_genesis
 from sequencer.keys import read_key
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk import Account, BundleBuilder, DecryptionError, SyncClient, operation, sign_bundle
 from sequencer.types.bundle import MAX_CHANNEL
+from sequencer.types.outcome import Status
 
 NEWCOMERS = ("new0", "new1", "new2", "new3")
 MAX_SECONDS = 180
@@ -80,6 +81,22 @@ class Load:
                 self.accepted.append(result["id"])
 
 
+def send_encrypted(devnet: Devnet, client: SyncClient) -> None:
+    """Commit an encrypted transfer with a client whose cached committees may be several epochs old (H11)."""
+    alice = Account(client.get_dev_accounts()[0].seed)
+    builder = BundleBuilder(client.genesis).add_leg("alpha", alice, [operation("transfer", "gold", bytes(32), 1)])
+    while True:
+        epoch = devnet.call("full0", "seq_status")["epoch"]
+        try:
+            assert client.transact(builder, alice, encrypt=True, seconds=MAX_SECONDS).status is Status.COMMIT
+        except DecryptionError as error:
+            # On a slow machine, a bundle can outlast two of these short epochs.
+            if error.reason != "WRONG_RECIPIENTS" or error.receipt.certificate.epoch < epoch + 1:
+                raise
+        else:
+            return
+
+
 def list_unfinished(devnet: Devnet, node: str, ids: list[str]) -> list[str]:
     chunks = [[{"id": each} for each in ids[start : start + 20]] for start in range(0, len(ids), 20)]
     receipts = [
@@ -101,7 +118,8 @@ def read_pauses_ms(devnet: Devnet, node: str, committees: list[set[str]]) -> lis
 def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_is_lost() -> None:
     with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"]) as devnet:
         load, remaining = Load(devnet), devnet.validators
-        with load.run():
+        with load.run(), SyncClient(devnet.get_url("full0"), read_genesis(Path(devnet.ready["genesis"]))) as client:
+            send_encrypted(devnet, client)
             devnet.retire_validators(*devnet.validators)
             devnet.add_validators(*NEWCOMERS)
             while remaining:
@@ -112,6 +130,7 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
                     remaining.remove(name)
                     load.targets = [each for each in devnet.get_committee(name) if each in (*remaining, *NEWCOMERS)]
                     devnet.kill(name)
+                send_encrypted(devnet, client)
             devnet.wait_for_committee(NEWCOMERS, MAX_SECONDS)
             count = len(load.accepted)
             wait_until(lambda: len(load.accepted) > count + 20, MAX_SECONDS, "the newcomers to accept transactions")

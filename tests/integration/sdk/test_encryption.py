@@ -12,7 +12,7 @@ from msgspec import structs
 from sequencer.api.encoding import to_json
 from sequencer.crypto.pvss import derive_public_key
 from sequencer.errors import LocalError, VerificationError
-from sequencer.sdk import Account, BundleBuilder, Client, DecryptionError, operation, sign_bundle
+from sequencer.sdk import Account, BundleBuilder, Client, Completion, DecryptionError, open_sender, operation, sign_bundle
 from sequencer.sdk.encryption import round_gas
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import NotFinalError, RejectedError
@@ -182,6 +182,47 @@ async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(
         with pytest.raises(LocalError, match="payer: pass the account"):
             await client.send_and_wait(swap, encrypt=True)
     assert server.node.submissions == 0
+
+
+async def test_genesis_from_a_remote_node_is_no_basis_for_encryption(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    async with Client([server.url, "http://localhost.example.org"]) as client:
+        genesis = await client.fetch_genesis()
+        with pytest.raises(LocalError, match="a remote node must not choose the keys"):
+            await client.get_committees()
+        await client.fetch_genesis(genesis.chain_id)
+        await client.get_committees()
+
+
+async def test_dry_run_of_an_encrypted_bundle_checks_only_its_admission(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    async with Client(server.url, server.node.genesis) as client:
+        for sequence, status in ((0, "unknown"), (0, "unknown"), (1, "inadmissible")):
+            signed = sign_bundle(make_payment(client, 10**6).build(ALICE, sequence, 0), [ALICE])
+            bundle = (await client.encrypt(signed, ALICE)).signed.bundle
+            result = await client.simulate(bundle)
+            fee = 0 if sequence else fees.compute_fee(bundle, client.genesis.parameters)
+            assert (result.predicted_status, result.fee) == (status, fee)
+
+
+async def test_sender_reports_the_outcome_of_the_plaintext_or_the_abort_of_the_encrypted_bundle(
+    nursery: trio.Nursery,
+) -> None:
+    server, done, carol = await start(nursery), list[Completion](), Account(bytes(32))
+    async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
+        drafts = [(make_payment(client), ALICE, 1), (make_payment(client, 10**6), ALICE, 2), (make_payment(client), carol, 0)]
+        items = [
+            await client.encrypt(sign_bundle(builder.build(payer, sequence, 0), [ALICE, carol]), payer)
+            for builder, payer, sequence in drafts
+        ]
+        await client.pay(ALICE, carol.address, items[2].fee - 1)
+        async with open_sender(client, done.append) as sender:
+            for item in items:
+                await sender.send(item)
+            await sender.drain()
+    outcomes = {each.id: (each.status, each.reason.split(":")[0]) for each in done}
+    expected = [(Status.COMMIT, ""), (Status.ABORT, "NO"), (Status.ABORT, "BAD_PLAINTEXT")]
+    assert (len(done), [outcomes[item.signed.id] for item in items]) == (3, expected)
 
 
 def test_declared_gas_is_a_power_of_two_within_the_limits() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
+from functools import partial
 
 import pytest
 import trio
@@ -14,10 +15,12 @@ from sequencer.devnet.evm_genesis import derive_key
 from sequencer.errors import LocalError, VerificationError
 from sequencer.ethereum.binding import MARKER_GAS
 from sequencer.ethereum.transaction import get_address
+from sequencer.sdk import Account, DecryptionError
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
 from sequencer.types.outcome import Status
+from tests.integration.sdk.test_encryption import record_requests
 from tests.support.devnet import DevnetProcess, start_devnet
 
 KEY = derive_key(0)
@@ -83,6 +86,45 @@ async def test_concurrent_sends_get_distinct_nonces(client: EvmClient) -> None:
             nursery.start_soon(client.transact, call)
             nursery.start_soon(client.send_bundle, [call, replace(call, rollup="evm-b")])
     assert [await client.get_balance(name, call.to) for name in ("evm-a", "evm-b")] == [6, 3]
+
+
+async def test_encrypted_calls_stay_off_the_wire_and_get_ordinary_outcomes_and_receipts(
+    client: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    payer, token = Account((await client.client.get_dev_accounts())[0].seed), await client.deploy(901, INITCODE, key=KEY)
+    requests = record_requests(monkeypatch)
+    calls = [pay("evm-a", token, 1, 100_000), Call("evm-b", OWNER, key=KEY, gas=21_000 + MARKER_GAS)]
+    outcome = await client.send_bundle(calls, encrypt=True, payer=payer)
+    assert outcome.item is not None
+    assert outcome.encrypted is not None
+    *earlier, (_, first_mention) = requests[: [outcome.item.id.hex() in each for _, each in requests].index(True) + 1]
+    assert outcome.encrypted.signed.id.hex() in earlier[-1][1] or earlier[-1][0] == "seq_getEpochChanges"
+    assert not [each for each in (token, calls[0].data, *outcome.item.hashes) if each.hex() in str(earlier)]
+    assert [leg.gas_used for leg in outcome.legs][1] == 21_000 + 2 * MARKER_GAS
+    for rollup, each in zip((901, 902), outcome.item.hashes, strict=True):
+        assert (await client.request(rollup, "eth_getTransactionReceipt", each))["status"] == "0x1"
+        assert (await client.request(rollup, "eth_getTransactionByHash", each))["blockNumber"]
+    trace = await client.client.call("seq_getBundleReceipt", [outcome.encrypted.signed.id])
+    assert trace["plaintext_id"] in first_mention
+
+    with pytest.raises(RevertedError, match="Token: insufficient balance"):
+        await client.transact(pay("evm-a", token, 1_000, 100_000), encrypt=True, payer=payer)
+    with pytest.raises(DecryptionError, match="SEQUENCE_GAP"):
+        await client.transact(replace(calls[0], nonce=10**6), encrypt=True, payer=payer)
+    with pytest.raises(LocalError, match=r"calls\[0\].gas"):
+        await client.transact(pay("evm-a", token, 1), encrypt=True, payer=payer)
+    async with trio.open_nursery() as nursery:
+        for encrypt in (False, True, True, False):
+            nursery.start_soon(partial(client.transact, calls[0], encrypt=encrypt, payer=payer))
+    assert await client.read("evm-a", token, "balanceOf(address)(uint256)", OWNER) == 95
+
+
+def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetProcess) -> None:
+    command = ("evm", "bundle", "--encrypt", "--payer", "bob", "--private-key", KEY.hex(), "--leg", "901", "0x" + OWNER.hex())
+    assert "needs --gas-limit" in devnet.run(*command).stderr
+    result = devnet.run_json(*command, "--gas-limit", "30000", "--genesis", devnet.ready["genesis"])
+    trace = devnet.call(devnet.ready["rpc"], "seq_getBundleReceipt", id=result["encrypted_id"])
+    assert (result["status"], result["id"], result["fee"]) == ("committed", trace["plaintext_id"], trace["fee"])
 
 
 async def test_unknown_rollup_and_expired_bundle_are_refused(client: EvmClient) -> None:

@@ -33,6 +33,9 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
     ("fields", "keywords"),
     [
         ({"status": "committed", "reason": ""}, ["All legs"]),
+        ({"status": "committed", "is_encrypted": True, "plaintext_id": "0x55"}, ["admitted", "trace 0x55"]),
+        ({"status": "aborted", "is_encrypted": True, "reason": "WRONG_RECIPIENTS"}, ["committee", "again"]),
+        ({"status": "inadmissible", "is_decrypted": True, "reason": "UNFUNDED"}, ["public", "both fees"]),
         ({"status": "expired"}, ["window"]),
         ({"status": "replaced", "replaced_by": "0x77"}, ["0x77", "sequence"]),
         ({"status": "replaced", "replaced_by": None}, ["Another", "sequence"]),
@@ -45,5 +48,5 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
     ],
 )
 def test_explanation_names_the_cause_of_each_status(fields: dict[str, Any], keywords: list[str]) -> None:
-    explanation = explain({"reason": None, **fields})
+    explanation = explain({"reason": None, "is_encrypted": False, "is_decrypted": False, **fields})
     assert all(keyword in explanation for keyword in keywords), explanation

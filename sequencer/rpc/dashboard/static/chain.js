@@ -28,7 +28,7 @@ export function readTransactions(block) {
   const decided = new Set(block.outcomes.map(({ id }) => id));
   const transactions = block.results
     .filter(({ id }) => rollupsById.has(id) || decided.has(id)) // This omits the executors' certificates.
-    .map((result) => ({ ...result, height: block.height, rollups: [...(rollupsById.get(result.id) ?? [])] }));
+    .map((result) => ({ ...result, height: block.height, isDecrypted: result.index < block.plaintext_count, rollups: [...(rollupsById.get(result.id) ?? [])] }));
   return { transactions, legCounts };
 }
 
@@ -92,7 +92,9 @@ export class Chain {
     pushBounded(this.blocks, { height, epoch, view }, MAX_VIEWS);
     this.heightsByDigest.set(block.digest, height);
     if (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
-    this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length);
+    // An admitted plaintext and its encrypted bundle have an outcome each, but are one transaction.
+    const admitted = block.results.slice(0, block.plaintext_count).filter(({ status }) => status !== "inadmissible");
+    this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length - admitted.length);
     this.#applyOutcomes(block.outcomes);
     const { transactions, legCounts } = readTransactions(block);
     if (!transactions.length) return;

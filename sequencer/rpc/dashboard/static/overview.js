@@ -28,10 +28,10 @@ export function renderOverview(chain, error) {
 export function listTransactions(transactions) {
   return table(
     ["Id", "Height", "Rollups", "Outcome"],
-    transactions.map(({ id, height, rollups, status, reason }) => [
+    transactions.map(({ id, height, rollups, isDecrypted, status, reason }) => [
       hashLink(id),
       heightLink(height),
-      rollups.join(", "),
+      rollups.join(", ") + (isDecrypted ? " (decrypted)" : ""),
       [statusLabel(status), reason && reasonLabel(reason)],
     ]),
   );

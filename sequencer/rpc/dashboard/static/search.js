@@ -1,7 +1,7 @@
 // Shows the block or transaction that the URL's fragment names, so that every result has a link.
 
 import { readTransactions } from "./chain.js";
-import { code, formatNumber, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, hashLink, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
 import { listTransactions } from "./overview.js";
 import { call } from "./rpc.js";
 
@@ -65,7 +65,10 @@ function describeTransaction(receipt, report) {
     "Decided at": receipt.decided_at && heightLink(receipt.decided_at.height),
     Deadline: receipt.deadline,
     Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
+    Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
+    Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
+  if (receipt.is_encrypted) return ["Encrypted bundle", fields];
   const describeLeg = (leg) => {
     const failure = report?.legs[leg.index]?.error ?? (leg.expected && `expected ${leg.expected}, actual ${leg.actual}`);
     if (failure || leg.reason) return [leg.reason && reasonLabel(leg.reason), failure];
