@@ -108,9 +108,7 @@ def load(
 def bench(
     workload: Annotated[
         Literal["transfer", "bundle", "data", "erc20", "encrypted"],
-        Option(
-            help="Transfers, two-leg bundles, 512-byte data entries, ERC-20 transfers or encrypted transfers."
-        ),
+        Option(help="Transfers, two-leg bundles, 512-byte data entries, ERC-20 transfers or encrypted transfers."),
     ] = "transfer",
     rate: Annotated[
         float | None,

@@ -115,8 +115,12 @@ def test_receipts_of_an_encrypted_bundle_and_its_plaintext_verify(package: Path,
     legs = [{"rollup": leg.rollup, "digest": leg.digest} for leg in signed.bundle.legs]
     items = [{"id": item.signed.id, "kind": 6, "legs": []}, {"id": signed.id, "kind": 1, "legs": legs}]
     (package / "encrypted.js").write_text(
-        f"""import {{ Client }} from "sequencer-client";
+        f"""import {{ hexToBytes }} from "viem";
+        import {{ Client, verifyReceipt }} from "sequencer-client";
         const client = await Client.connect("{rpc_url}");
-        for (const item of {json.dumps(to_json(items))}) console.log((await client.waitForReceipt(item)).status);"""
+        for (const item of {json.dumps(to_json(items))}) {{
+          const {{ proof }} = await client.request("seq_getTransactionReceipt", {{ id: item.id }});
+          console.log(verifyReceipt(client.genesis, hexToBytes(proof), item).status);
+        }}"""
     )
     assert run_node(package, "encrypted.js", NO_COLOR="1").split() == ["committed"] * 2

@@ -130,7 +130,9 @@ def test_encrypted_bundle_commits_through_a_full_node_while_a_validator_is_stopp
         result = devnet.run_json("bundle", "send", str(file), "--encrypt", "--rpc", url)
     finally:
         faults.resume("val3")
-    encrypted, plaintext = (devnet.call(url, "seq_getBundleReceipt", id=result[name]) for name in ("encrypted_id", "id"))
+    encrypted, plaintext = (
+        devnet.call(url, "seq_getBundleReceipt", id=result[name]) for name in ("encrypted_id", "id")
+    )
     assert (result["status"], encrypted["plaintext_id"], plaintext["is_decrypted"]) == ("committed", result["id"], True)
     assert int(result["fee"]) == int(encrypted["fee"]) + int(plaintext["fee"])
     block = devnet.call(url, "seq_getBlock", height=result["height"], items=True)

@@ -12,7 +12,16 @@ from msgspec import structs
 from sequencer.api.encoding import to_json
 from sequencer.crypto.pvss import derive_public_key
 from sequencer.errors import LocalError, VerificationError
-from sequencer.sdk import Account, BundleBuilder, Client, Completion, DecryptionError, open_sender, operation, sign_bundle
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    Client,
+    Completion,
+    DecryptionError,
+    open_sender,
+    operation,
+    sign_bundle,
+)
 from sequencer.sdk.encryption import round_gas
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import NotFinalError, RejectedError
@@ -210,7 +219,11 @@ async def test_sender_reports_the_outcome_of_the_plaintext_or_the_abort_of_the_e
 ) -> None:
     server, done, carol = await start(nursery), list[Completion](), Account(bytes(32))
     async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
-        drafts = [(make_payment(client), ALICE, 1), (make_payment(client, 10**6), ALICE, 2), (make_payment(client), carol, 0)]
+        drafts = [
+            (make_payment(client), ALICE, 1),
+            (make_payment(client, 10**6), ALICE, 2),
+            (make_payment(client), carol, 0),
+        ]
         items = [
             await client.encrypt(sign_bundle(builder.build(payer, sequence, 0), [ALICE, carol]), payer)
             for builder, payer, sequence in drafts

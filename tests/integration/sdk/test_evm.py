@@ -91,7 +91,10 @@ async def test_concurrent_sends_get_distinct_nonces(client: EvmClient) -> None:
 async def test_encrypted_calls_stay_off_the_wire_and_get_ordinary_outcomes_and_receipts(
     client: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    payer, token = Account((await client.client.get_dev_accounts())[0].seed), await client.deploy(901, INITCODE, key=KEY)
+    payer, token = (
+        Account((await client.client.get_dev_accounts())[0].seed),
+        await client.deploy(901, INITCODE, key=KEY),
+    )
     requests = record_requests(monkeypatch)
     calls = [pay("evm-a", token, 1, 100_000), Call("evm-b", OWNER, key=KEY, gas=21_000 + MARKER_GAS)]
     outcome = await client.send_bundle(calls, encrypt=True, payer=payer)
@@ -120,7 +123,18 @@ async def test_encrypted_calls_stay_off_the_wire_and_get_ordinary_outcomes_and_r
 
 
 def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetProcess) -> None:
-    command = ("evm", "bundle", "--encrypt", "--payer", "bob", "--private-key", KEY.hex(), "--leg", "901", "0x" + OWNER.hex())
+    command = (
+        "evm",
+        "bundle",
+        "--encrypt",
+        "--payer",
+        "bob",
+        "--private-key",
+        KEY.hex(),
+        "--leg",
+        "901",
+        "0x" + OWNER.hex(),
+    )
     assert "needs --gas-limit" in devnet.run(*command).stderr
     result = devnet.run_json(*command, "--gas-limit", "30000", "--genesis", devnet.ready["genesis"])
     trace = devnet.call(devnet.ready["rpc"], "seq_getBundleReceipt", id=result["encrypted_id"])
