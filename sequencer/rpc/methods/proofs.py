@@ -42,6 +42,8 @@ LEAVES_PER_UNIT = 16
 """Merkle leaves hashed per rate-limit unit. One leaf takes about 5 µs."""
 CERTIFICATE_WAIT_SECONDS = 1.0
 """How long to wait for the latest certificate to reach the store."""
+FIRST_CERTIFICATE_WAIT_SECONDS = 8.0
+"""A new network accepts bundles before it has a certificate, so a client that encrypts should not fail either."""
 
 
 class CertifiedBlock(NamedTuple):
@@ -83,6 +85,10 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
 
 async def get_next_committee(call: CallContext, params: methods.NoParams) -> NextCommitteeResponse:
     """Return the committee that the latest certified commitment names as the next one."""
+    update_count = 0
+    with trio.move_on_after(FIRST_CERTIFICATE_WAIT_SECONDS):
+        while not (await call.backend.get_status()).certified_height:
+            update_count = await call.backend.wait_for_update(update_count)
     block, later, certificate = await _get_certified_block(call, await _choose_height(call, None))
     commitment = (block.commitment, *later)[-1]
     committee = await call.backend.get_committee(commitment.epoch + 1)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import trio
 from msgspec import structs
+from trio.testing import wait_all_tasks_blocked
 
 from sequencer.api.encoding import to_json
 from sequencer.crypto.pvss import derive_public_key
@@ -191,6 +192,16 @@ async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(
         with pytest.raises(LocalError, match="payer: pass the account"):
             await client.send_and_wait(swap, encrypt=True)
     assert server.node.submissions == 0
+
+
+async def test_request_for_the_committees_of_a_new_network_waits_for_its_first_certificate(
+    nursery: trio.Nursery,
+) -> None:
+    server = await serve(nursery, InMemoryBackend(add_encryption_keys(make_genesis())))
+    async with Client(server.url, server.node.genesis) as client, trio.open_nursery() as tasks:
+        tasks.start_soon(client.get_committees)
+        await wait_all_tasks_blocked(cushion=0.1)
+        server.node.advance()
 
 
 async def test_genesis_from_a_remote_node_is_no_basis_for_encryption(nursery: trio.Nursery) -> None:
