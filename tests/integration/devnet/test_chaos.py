@@ -32,7 +32,7 @@ def test_short_chaos_run_injects_its_schedule_without_violations(
     kinds = [fault.kind for episode in draw_schedule(SEED, 60 * MINUTES) for fault in episode.faults]
     assert result["faults"] == dict.fromkeys(kinds, 1)
     assert result["bundles"]["committed"] > 0
-    assert "pending" not in result["bundles"]
+    assert not {"pending", "BAD_CIPHERTEXT", "BAD_PLAINTEXT", "WRONG_RECIPIENTS"} & result["bundles"].keys()
     for text in ("no violations", "Latency on alpha+gamma", "Latency on evm-a+evm-b", *kinds):
         assert text in report.read_text()
 
