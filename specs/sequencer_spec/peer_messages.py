@@ -6,9 +6,11 @@ from typing import Annotated, Any
 from sequencer_spec.encoding import U16, U32, U64, DecodeError, Range, convert, decode, is_ascending, require
 from sequencer_spec.evidence import Evidence, SignedDigest
 from sequencer_spec.proofs import CertifiedChain
+from sequencer_spec.pvss import SHARE_BYTES
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.encryption import MAX_SHARES, ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.inbox import SegmentVote
 from sequencer_spec.types.l1 import L1Vote
@@ -104,6 +106,23 @@ class SyncRequest:
 
 
 @dataclass(frozen=True)
+class DecryptionShares:
+    """The sender's decryption shares for a finalized block (H7)."""
+
+    epoch: Epoch
+    height: Height
+    shares: Annotated[bytes, Range(0, SHARE_BYTES * MAX_SHARES)]
+
+
+@dataclass(frozen=True)
+class BlockShares:
+    """The shares that the sender has stored with a block (H10)."""
+
+    height: Height
+    shares: Annotated[tuple[ValidatorShares, ...], Range(0, 128)]
+
+
+@dataclass(frozen=True)
 class SyncResponse:
     """The requested blocks, and the range of heights that the sender stores."""
 
@@ -112,6 +131,7 @@ class SyncResponse:
     oldest: Height
     newest: Height
     epoch_change: EpochChange | None = None
+    first_shares: BlockShares | None = None
 
 
 @dataclass(frozen=True)
@@ -193,6 +213,7 @@ MESSAGES: dict[str, dict[int, type]] = {
         22: GetCertificates,
         25: L1Vote,
         26: SegmentVote,
+        27: DecryptionShares,
     },
     "data": {
         10: Batch,
@@ -216,7 +237,7 @@ SIZE_LIMITS = {"votes": 1 << 20, "data": 4 << 20}
 def decode_message(data: bytes, channel: str) -> Any:
     """Return the body of a message, or raise `DecodeError` if sending it was a protocol violation.
 
-    The limit of 256 bytes on requests needs no check here, because no valid request is that long.
+    The lower limits on requests and on decryption shares need no check here, because no valid message exceeds them.
     """
     require(len(data) <= SIZE_LIMITS[channel], "the message exceeds the channel's limit", DecodeError)
     number, body = decode(data, tuple[U64, Any])

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 WINDOW_HEIGHTS = 64
-RELAYED_KINDS = (2, 3, 4, 5)
-"""The item kinds of executor certificates and message deliveries."""
-EXEMPT_REASONS = ("DUPLICATE", "STALE", "DELIVERED", "RESERVE")
+RELAYED_KINDS = (2, 3, 4, 5, 6)
+"""The item kinds of executor certificates, message deliveries and system items."""
+EXEMPT_REASONS = ("DUPLICATE", "STALE", "DELIVERED", "RESERVE", "DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")
 
 
 class ExecutedItem(NamedTuple):
@@ -16,7 +16,7 @@ class ExecutedItem(NamedTuple):
 
     lane: int
     is_relayed: bool
-    """Whether the item is an executor certificate or a message delivery."""
+    """Whether the item has one of the `RELAYED_KINDS`."""
     rejection: str | None
     """The reason why the item was inadmissible, if it was."""
 

@@ -243,7 +243,7 @@ def _list_message_cases() -> list[Case]:
     nullify = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, certificate)
     have = messages.Have(((1, 1, BATCH.digest),), (0, 1, 0, 0), (0, 2))
     equivocation = Equivocation(1, 0, 2, 7, (fill(1), SIGNATURE), (fill(2), SIGNATURE))
-    hello = messages.Hello(6, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
+    hello = messages.Hello(7, GENESIS.chain_id, 0, 3, 1, 2, HEADER.digest, (certificate,), (nullify,), have)
     l1_certificate = L1Certificate(BridgeState(fill(1), 2, 3, fill(4)), b"\1", (bytes(65),))
     change = EpochChange(COMMITMENT, CHAIN.certificate, GENESIS.committee.validators, l1_certificate)
     bodies = [
@@ -266,6 +266,7 @@ def _list_message_cases() -> list[Case]:
         messages.EpochChanges((change,)),
         L1Vote(0, bytes(65)),
         SegmentVote(0, 7, HEADER.digest, SIGNATURE),
+        messages.DecryptionShares(0, 5, bytes(97)),
     ]
     routes = {cls: (channel, number) for channel, table in messages.MESSAGES.items() for number, cls in table.items()}
 
@@ -278,6 +279,8 @@ def _list_message_cases() -> list[Case]:
 
     rule = "messages#peer-messages.1"
     valid = [(f"The message {type(body).__name__} on its channel", rule, send(body)) for body in bodies]
+    only_shares = messages.SyncResponse((), None, 1, 9, None, messages.BlockShares(9, (ValidatorShares(1, bytes(97)),)))
+    valid.append(("A sync response with only the shares of a block", "H10", send(only_shares)))
     valid.append(("A block with shares of validator 127", "H10", sync(ValidatorShares(127, bytes(97)))))
     violations = {
         "A block with shares of validator 128": sync(ValidatorShares(128, bytes(97))),
@@ -294,6 +297,7 @@ def _list_message_cases() -> list[Case]:
         "A nullify vote with a block digest": send(replace(nullify, digest=HEADER.digest)),
         "A notarize vote with an entry certificate": send(replace(vote, entry_certificate=certificate)),
         "A nullification with a block digest": send(replace(certificate, kind=VoteKind.NULLIFY)),
+        "Decryption shares of 28,907 bytes": send(messages.DecryptionShares(0, 5, bytes(28_907))),
         "A request for 65 headers": send(messages.GetBlockHeaders(HEADER.digest, 65)),
         "A request for 17 batches": send(messages.GetBatches(1, BATCH.digest, 1, 17)),
         "A request for 33 blocks": send(messages.SyncRequest(1, 33)),

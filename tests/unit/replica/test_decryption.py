@@ -18,7 +18,7 @@ from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorSha
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.peer_messages import BlockShares, DecryptionShares, PeerMessage, SyncRequest, SyncResponse
+from sequencer.types.peer_messages import BlockShares, DecryptionShares, SyncRequest, SyncResponse
 from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.share_allocation import allocate_shares
 from sequencer.types.vote import Vote, VoteKind
@@ -231,15 +231,7 @@ def test_H10_shares_are_served_for_a_block_whose_finalization_is_that_of_a_waiti
         cluster.submit(0, encrypt(0, payer))
         cluster.run(cluster.now_ms + 100)
     # Validator 0 alone gets enough shares for the first block, and then waits for the others' shares of the second.
-    drop_shares(cluster, lambda source, target: target != 0 and not any(b.shares for b in cluster.disks[source].blocks))
-    drop_shares_of_first = cluster.is_dropped
-
-    def is_dropped(source: int, target: int, message: PeerMessage) -> bool:
-        return drop_shares_of_first(source, target, message) or (
-            isinstance(message, DecryptionShares) and target != 0 and message == list_released(cluster, source)[0]
-        )
-
-    cluster.is_dropped = is_dropped
+    cluster.is_dropped = lambda source, target, message: target != 0 and message in list_released(cluster, source)[:1]
     run_to_sequence(cluster, 1, payer=1)
     responses = [each.message for each in cluster.find(0, out.Send) if isinstance(each.message, SyncResponse)]
     assert any(each.first_shares is not None and not each.blocks for each in responses)

@@ -74,6 +74,8 @@ OBJECTS = {
         peer_messages.Batches,
         peer_messages.SyncRequest,
         peer_messages.SyncResponse,
+        peer_messages.BlockShares,
+        peer_messages.DecryptionShares,
         peer_messages.GetEpochChanges,
         peer_messages.EpochChanges,
         peer_messages.GetSnapshot,

@@ -140,6 +140,15 @@ def _list_throttling() -> Iterator[Case]:
         ),
         ("Redundancy beyond the allowance throttles a lane", [effective, items(3, "STALE", 2)]),
         ("A delivery without a proof is not exempt and throttles a lane", [effective, items(1, "NO_PROOF", 5)]),
+        (
+            "Displacement of encrypted bundles within the allowance does not throttle a lane",
+            [
+                items(2, kind=6, lane=0),
+                *(items(1, each, 6) for each in ("DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")),
+            ],
+        ),
+        ("Displacement beyond the allowance throttles a lane", [effective, items(3, "DECRYPTION_FULL", 6)]),
+        ("A sequence gap of a plain bundle throttles a lane", [effective, items(1, "SEQUENCE_GAP")]),
     ):
         given = {"lanes": 4, "parent_height": 100, "max_delivery_lag": 32, "items": listed}
         yield Case(name, "L9.1", given, "does not" not in name)
