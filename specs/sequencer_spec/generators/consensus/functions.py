@@ -144,7 +144,7 @@ def _list_throttling() -> Iterator[Case]:
             "Displacement of encrypted bundles within the allowance does not throttle a lane",
             [
                 items(2, kind=6, lane=0),
-                *(items(1, each, 6) for each in ("DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")),
+                *(items(1, why, 6) for why in ("DECRYPTION_FULL", "GAS_FULL", "SEQUENCE_GAP")),
             ],
         ),
         ("Displacement beyond the allowance throttles a lane", [effective, items(3, "DECRYPTION_FULL", 6)]),
