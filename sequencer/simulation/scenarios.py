@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace
+from itertools import combinations
 from typing import NamedTuple
 
 from sequencer.crypto.hashing import ZERO_DIGEST
@@ -30,6 +31,7 @@ from sequencer.types.parameters import Parameters
 from sequencer.types.peer_messages import (
     MAX_SYNC_BLOCKS,
     Batches,
+    DecryptionShares,
     GetBatches,
     GetCertificates,
     Have,
@@ -54,9 +56,10 @@ class ScenarioHarness:
         self._seed = seed
         self.reset(SIMULATION_PARAMETERS)
 
-    def reset(self, parameters: Parameters) -> None:
+    def reset(self, parameters: Parameters, has_encrypted: bool = False) -> None:
         """Start a new network from genesis with the given protocol parameters."""
-        self.simulation = Simulation(self._seed, SimulationOptions(faults=(), parameters=parameters))
+        options = SimulationOptions(faults=(), parameters=parameters, encrypted="always" if has_encrypted else "never")
+        self.simulation = Simulation(self._seed, options)
         self.simulation.start()
 
     @property
@@ -570,6 +573,29 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     restart()
     is_ordered = harness.advance_until(lambda: harness.simulation.execution.counts["final"] == 1, 15)
     return is_accepted and has_moved and is_ordered
+
+
+def lost_shares(harness: ScenarioHarness) -> bool:
+    """A block must be decrypted although every validator's shares were lost with its connections (H7, F5)."""
+    harness.reset(SIMULATION_PARAMETERS, has_encrypted=True)
+    simulation, checker, senders = harness.simulation, harness.simulation.decryption, set[int]()
+    assert checker is not None
+
+    def intercept(source: int, target: int, message: PeerMessage) -> int | None:
+        if not isinstance(message, DecryptionShares):
+            return None
+        senders.add(source)
+        return LOST
+
+    harness.intercept(intercept)
+    harness.advance(1)
+    harness.nodes[0].submit(1, tuple(simulation.clients.make_item() for _ in range(10)))
+    is_lost = harness.advance_until(lambda: len(senders) == 4, 5)
+    harness.intercept(None)
+    for first, second in combinations(range(4), 2):
+        simulation.network.break_connection(first, second)
+    checker.watch(simulation.scheduler, harness.nodes)
+    return is_lost and harness.advance_until(lambda: "committed" in checker.count_outcomes(), 10)
 
 
 def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Digest, label: int) -> Batch:

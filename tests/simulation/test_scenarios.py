@@ -35,6 +35,7 @@ from sequencer.simulation.scenarios import (
         pytest.param(scenarios.state_sync_without_finality, id="R2-state_sync_without_finality"),
         pytest.param(scenarios.restart_with_own_batch, id="L1-restart_with_own_batch"),
         pytest.param(scenarios.restart_after_unordered_batch, id="E5-restart_after_unordered_batch"),
+        pytest.param(scenarios.lost_shares, id="H7-lost_shares"),
     ],
 )
 def test_scenario_completes_without_violations(scenario: DirectedScenario) -> None:

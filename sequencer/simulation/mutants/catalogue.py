@@ -431,9 +431,9 @@ _ENCRYPTION = (
     ),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
     Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
-    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares")),
+    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=1),
     Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
-    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), options=_byzantine("withheld_shares")),
+    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
     Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
     Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
 )
