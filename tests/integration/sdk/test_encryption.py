@@ -36,6 +36,7 @@ from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.sdk.test_client import build_swap, producing_blocks
 from tests.support.encryption import add_encryption_keys
 from tests.support.rpc_backend import InMemoryBackend, make_genesis
+from tests.support.waiting import wait_until
 
 ALICE, BOB = Account(sha256(b"alice").digest()), Account(sha256(b"bob").digest())
 Requests = list[tuple[str, str]]
@@ -92,12 +93,10 @@ async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certifi
     secrets = [each.hex() for each in (swap.id, BOB.address, b"silver", *swap.signatures)]
     async with Client(server.url, node.genesis, failover_seconds=0.1) as client, trio.open_nursery() as tasks:
         tasks.start_soon(lambda: client.send_and_wait(swap, encrypt=True, payer=ALICE))
-        while not node.pending:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+        await wait_until(lambda: node.pending)
         node.advance(is_certified=False)  # The node now reports a commit, but cannot prove it.
         seen = len(requests)
-        while len(requests) < seen + 5:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+        await wait_until(lambda: len(requests) >= seen + 5)
         allowed = {"seq_getNextCommittee", "seq_sendTransaction", "seq_getTransactionReceipt", "seq_status"}
         assert {method for method, _ in requests} <= allowed
         assert not [secret for secret in secrets if secret in str(requests)]
@@ -154,8 +153,7 @@ async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encryp
     async with Client(server.url, server.node.genesis) as client:
         with pytest.raises(NotFinalError) as raised:
             await client.transact(make_payment(client), ALICE, encrypt=True, seconds=0.2)
-        while not server.node.pending:  # noqa: ASYNC110
-            await trio.sleep(0.01)
+        await wait_until(lambda: server.node.pending)
         plaintext, encrypted = server.node.advance().block.results
         assert raised.value.bundle_id == encrypted.item_id
         bundle = (await server.node.get_bundle_trace(plaintext.item_id)).bundle
