@@ -11,18 +11,21 @@ from dataclasses import replace
 from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.false_shares import falsify_shares
 from sequencer.byzantine.forging_server import HEIGHT_OFFSET
-from sequencer.types.effects import Effect, Send
+from sequencer.types.effects import Effect, PersistBlock, Send
 from sequencer.types.encrypted_bundle import ValidatorShares
-from sequencer.types.peer_messages import Hello, SyncResponse
+from sequencer.types.peer_messages import BlockShares, Hello, SyncResponse
 
 
 class ForgingShareServer(Behaviour):
-    """Corrupts the shares in the replica's sync responses."""
+    """Corrupts the shares in the replica's sync responses, and sends such shares unasked after each block."""
 
     name = "forging_share_server"
     needs_encrypted = True
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        if isinstance(effect, PersistBlock) and effect.block.shares:
+            shares = BlockShares(effect.block.header.height, self._corrupt(effect.block.shares))
+            self.send(self.rng.choice(self.peers), SyncResponse((), None, first_shares=shares))
         if not isinstance(effect, Send):
             return (effect,)
         message = effect.message

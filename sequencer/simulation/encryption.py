@@ -168,7 +168,7 @@ class EncryptingClients(Observer):
         polynomial, mask = ([self._rng.getrandbits(255) for _ in range(recipients.threshold)] for _ in range(2))
         return pvss.deal(polynomial, mask, self._rng.randbytes(528), label, recipients)
 
-    # Mempools refuse what cannot be admitted, so only a race gets such a bundle into the log.
+    # Mempools refuse what cannot be admitted, so only a race or a Byzantine lane gets such a bundle into the log.
 
     def _race(self) -> None:
         """Send two bundles with one sequence number to different nodes. Both expire within a few blocks."""
@@ -181,12 +181,13 @@ class EncryptingClients(Observer):
             self._submit(node, encrypted.item_bytes)
 
     def _overspend(self) -> None:
-        """Send each node a bundle of the poor account, on a channel of its own."""
+        """Send each node three bundles of the poor account on a channel of its own: too early, expired and timely."""
         genesis, payer = self._workload.genesis, self._poor.public_key
         leg = Leg(genesis.rollups[0].id, payer, (), (Operation("set", ("kv/poor", 1)),), None)
         for channel, node in enumerate(self._nodes):
-            bundle = Bundle(genesis.chain_id, payer, channel, 0, 0, FOREVER, 0, (), (leg,))
-            self._submit(node, self._sign_as_poor(self._encrypt(self._sign_as_poor(bundle))).item_bytes)
+            for window in ((FOREVER, FOREVER), (0, 0), (0, FOREVER)):
+                bundle = Bundle(genesis.chain_id, payer, channel, 0, *window, 0, (), (leg,))
+                self._submit(node, self._sign_as_poor(self._encrypt(self._sign_as_poor(bundle))).item_bytes)
 
     def _sign_as_poor(self, bundle: Bundle) -> SignedBundle:
         return SignedBundle(bundle, (self._poor.sign(bundle.signing_bytes),))

@@ -52,6 +52,7 @@ class InboxChecker(Observer):
             if result.item_id != compute_entry_id(index, entry) or result.status is Status.INADMISSIBLE:
                 self._history.report_shared("B4", self._height, f"entry {index} was not executed")
         elif isinstance(forced := self._check_item(entry.item), SignedBundle) and forced.bundle.is_encrypted:
+            self.counts["l1_forced_encrypted"] += 1
             if result.status is not Status.INADMISSIBLE:
                 self._history.report_shared("H4", self._height, f"forced item {index} is encrypted, but was admitted")
         elif isinstance(forced, SignedBundle):
