@@ -134,7 +134,10 @@ class ShareExchange:
             if self._is_current(height):
                 self._add(peer, shares, now)
             elif shares and self._executed < height <= self._executed + MAX_SYNCED_HEIGHTS:
-                self._synced[height] = peer, shares
+                # A set that is at least as large as a sufficient one either suffices too or gets its sender banned.
+                _, buffered = self._synced.get(height, (peer, ()))
+                if _measure(shares) >= _measure(buffered):
+                    self._synced[height] = peer, shares
 
     def send_recent(self, peer: ValidatorId) -> None:
         """Send this validator's latest shares to a member that may have missed them (F5)."""
@@ -157,6 +160,7 @@ class ShareExchange:
         assert self._round is not None
         if source not in self._faulty and not all(map(self._round.add, shares)):
             self._faulty.add(source)
+            self._synced = {height: entry for height, entry in self._synced.items() if entry[0] != source}
             self.counters.decryption_shares_invalid += 1
             self.effects.append(BanPeer(source, f"invalid decryption shares for height {self._executed + 1}"))
         self._stop_waiting_if_complete(now)
@@ -172,3 +176,8 @@ class ShareExchange:
             self._early_counts[index] -= 1
             self._early_bytes[index] -= len(shares)
         return early
+
+
+def _measure(shares: Sequence[ValidatorShares]) -> int:
+    """Return the size in bytes, counting each validator once."""
+    return sum({each.validator: len(each.shares) for each in shares}.values())

@@ -11,17 +11,18 @@ import pytest
 from msgspec import structs
 
 from sequencer.crypto.pvss import Ciphertext
-from sequencer.replica.share_exchange import MAX_EARLY_BYTES, MAX_EARLY_MESSAGES
+from sequencer.replica.share_exchange import MAX_EARLY_BYTES, MAX_EARLY_MESSAGES, ShareExchange
 from sequencer.types import effects as out
 from sequencer.types import events
 from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorShares, make_encrypted_bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.peer_messages import BlockShares, DecryptionShares, SyncRequest, SyncResponse
+from sequencer.types.peer_messages import BlockShares, DecryptionShares, PeerMessage, SyncRequest, SyncResponse
 from sequencer.types.private_keys import PrivateKeys
+from sequencer.types.recovery import RecordKind
 from sequencer.types.share_allocation import allocate_shares
-from sequencer.types.vote import Vote, VoteKind
+from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.committee import PARAMETERS, TOKEN_SCHEME, at, make_genesis, make_signer
 from tests.support.encryption import SEED, add_encryption_keys, get_decryption_key
 from tests.support.replicas import ReplicaCluster, is_executed, make_bundle
@@ -110,6 +111,27 @@ def test_H7_no_share_is_released_before_finality_or_for_plain_blocks() -> None:
     cluster.run(cluster.now_ms + 300)
     assert cluster.replicas[0].get_statistics().view > cluster.replicas[0].get_statistics().finalized_view + 1
     assert not any(list_released(cluster, index) for index in range(4))
+
+
+def test_H7_own_vote_that_completes_the_finalization_is_logged_before_the_shares_are_sent() -> None:
+    cluster, held = ReplicaCluster(GENESIS), dict[tuple[VoteKind, int], Vote]()
+
+    def hold_votes(source: int, target: int, message: PeerMessage) -> bool:
+        if target == 0 and isinstance(message, Vote):
+            held[message.kind, source] = message
+        return target == 0 and isinstance(message, Vote | Certificate)
+
+    cluster.is_dropped = hold_votes
+    cluster.submit(0, encrypt(0))
+    cluster.run(1_000, lambda: {(VoteKind.FINALIZE, 1), (VoteKind.FINALIZE, 2)} <= held.keys())
+    for kind, source in ((VoteKind.FINALIZE, 1), (VoteKind.FINALIZE, 2), (VoteKind.NOTARIZE, 1)):
+        cluster.handle(0, events.MessageReceived(source, held[kind, source]))
+    assert not list_released(cluster, 0)
+
+    effects = cluster.handle(0, events.MessageReceived(2, held[VoteKind.NOTARIZE, 2]))
+
+    released = effects.index(out.Broadcast(list_released(cluster, 0)[0]))
+    assert RecordKind.FINALIZE in [each.record.kind for each in effects[:released] if isinstance(each, out.PersistVote)]
 
 
 def test_H7_waiting_for_shares_requests_no_further_slices() -> None:
@@ -264,6 +286,19 @@ def test_H10_full_node_leaves_a_peer_that_serves_bad_shares(fault: str) -> None:
     requested = [each.peer for each in cluster.find(FULL_NODE, out.Send) if isinstance(each.message, SyncRequest)]
     assert requested[:2] == [0, 1]
     assert list_banned(cluster) == ([0] if fault == "invalid" else [])
+
+
+@pytest.mark.parametrize("copies", [1, 3])
+def test_H10_valid_but_insufficient_shares_do_not_displace_buffered_ones(copies: int) -> None:
+    """Their sender is not banned, so it could otherwise limit a node that catches up to one block per request."""
+    cluster = start_stalled_round()
+    engine, exchange = cluster.replicas[0].engine, ShareExchange(GENESIS.committee, None, None, 0)
+    shares = tuple(ValidatorShares(index, list_released(cluster, index)[0].shares) for index in (1, 2, 3))
+    for peer, served in ((1, shares), (2, shares[:1] * copies)):
+        exchange.on_sync_response(peer, SyncResponse((), None, first_shares=BlockShares(1, served)), at(0))
+    assert engine.decryption_round is not None
+    exchange.on_round(engine.decryption_round, False, at(0))
+    assert engine.decryption_round.is_complete
 
 
 def test_H10_response_with_more_shares_than_a_block_can_need_is_banned() -> None:
