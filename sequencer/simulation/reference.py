@@ -20,7 +20,7 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ListedEntry
-from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle, check_plaintext
+from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Digest
 from sequencer_spec.encoding import decode
@@ -80,16 +80,16 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
 class ReferenceInterpreter(Interpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
-    def __init__(self, network: Genesis, verifier: Callable[[bytes, bytes, bytes], bool] | None = None) -> None:
-        """`verifier` checks the signatures of decrypted bundles, unless they are real Ed25519 signatures."""
+    def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
+        """`check_plaintext` replaces the specification's checks of H5, which accept only real signatures."""
         super().__init__(translate(network, genesis.Genesis))
-        self._rules, self._verifier = network.item_rules, verifier
+        self._check_plaintext = check_plaintext
 
     def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
-        if self._verifier is None:
+        if self._check_plaintext is None:
             return super().check_plaintext(data, encrypted)
         outer = decode_node_object(encode_spec_object(encrypted), Bundle, "bundle")
-        return _translate_item(check_plaintext(data, outer, self._rules, self._verifier))
+        return _translate_item(self._check_plaintext(data, outer))
 
     def apply(
         self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()

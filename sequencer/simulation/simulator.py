@@ -70,7 +70,7 @@ from sequencer.simulation.trace import Recorder, Trace
 from sequencer.simulation.workload import Workload
 from sequencer.types.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.types.genesis import Genesis, GenesisValidator
-from sequencer.types.item import check_item
+from sequencer.types.item import check_item, check_plaintext
 from sequencer.types.private_keys import PrivateKeys
 
 PROGRESS_US = 10 * SECOND
@@ -220,7 +220,8 @@ class Simulation:
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        reference = self.reference = ReferenceInterpreter(self.genesis, self._verifier)
+        check = partial(check_plaintext, rules=self.genesis.item_rules, verifier=self._verifier)
+        reference = self.reference = ReferenceInterpreter(self.genesis, check)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:
