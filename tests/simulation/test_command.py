@@ -24,6 +24,7 @@ FIELDS = {
     "median_heights",
     "epoch_changes",
     "external",
+    "encrypted",
     "transactions_final",
     "bundles_committed",
     "bundles_aborted",
