@@ -350,6 +350,10 @@ class Mempool:
             if not self._pacer.admits(self._accounts.available_gas):
                 break
             self._promote(key, now)
+        for key in list(self._queues.awaiting_declared_gas):
+            if not (self._decryption_pacer.admits() and self._pacer.admits(self._accounts.available_gas, True)):
+                break
+            self._promote(key, now)
         for key in list(self._queues.awaiting_decryption):
             if not self._decryption_pacer.admits():
                 break

@@ -97,6 +97,8 @@ class TransactionQueues:
         """Channels whose next parked transaction waits only for the admission window, in service order."""
         self.awaiting_gas: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction waits for the gas budget, in service order."""
+        self.awaiting_declared_gas: dict[ChannelKey, None] = {}
+        """The same for encrypted bundles, which take their turns separately."""
         self.awaiting_decryption: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
@@ -127,7 +129,7 @@ class TransactionQueues:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
-        lacks_gas = entry.pacer is not None and bool(self.awaiting_gas)
+        lacks_gas = entry.pacer is not None and bool(self._get_gas_wait_list(entry))
         lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
         if (lacks_gas or lacks_decryption) and self.is_full_for(
             entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2
@@ -186,10 +188,15 @@ class TransactionQueues:
     def _stop_waiting(self, key: ChannelKey) -> None:
         self.throttled.pop(key, None)
         self.awaiting_gas.pop(key, None)
+        self.awaiting_declared_gas.pop(key, None)
         self.awaiting_decryption.pop(key, None)
 
     def _waits_for_capacity(self, key: ChannelKey) -> bool:
-        return key in self.awaiting_gas or key in self.throttled or key in self.awaiting_decryption
+        lists = (self.awaiting_gas, self.throttled, self.awaiting_declared_gas, self.awaiting_decryption)
+        return any(key in waiting for waiting in lists)
+
+    def _get_gas_wait_list(self, entry: MempoolEntry) -> dict[ChannelKey, None]:
+        return self.awaiting_gas if entry.decryption_pacer is None else self.awaiting_declared_gas
 
     def _rewind(self, entry: MempoolEntry) -> None:
         for key, sequence in entry.channels.items():
@@ -246,8 +253,8 @@ class TransactionQueues:
             return self.awaiting_decryption
         if entry.decryption_pacer is not None and not entry.decryption_pacer.admits():
             return self.awaiting_decryption
-        if entry.pacer is not None and not entry.pacer.admits(available_gas()):
-            return self.awaiting_gas
+        if entry.pacer is not None and not entry.pacer.admits(available_gas(), entry.decryption_pacer is not None):
+            return self._get_gas_wait_list(entry)
         return None if entry.window.admits(entry.payer) else self.throttled
 
     def requeue(self, entry: MempoolEntry) -> None:

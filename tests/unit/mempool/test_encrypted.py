@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+from typing import Any
+
+import pytest
+
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.mempool.mempool import Mempool
+from sequencer.mempool.queues import TransactionQueues
 from sequencer.mempool.tables import DropReason
 from sequencer.replica.pipeline import map_consumed_sequences
 from sequencer.types.bundle import BundleHeader
 from sequencer.types.encrypted_bundle import compute_plaintext_marker, make_encrypted_bundle
 from sequencer.types.evm_bundle import PLAINTEXT_MARKER_ADDRESS
 from sequencer.types.item import CheckedItem, ClientItem, check_plaintext
+from sequencer.types.parameters import MAX_ITEM_GAS
 from sequencer.types.primitives import Digest, Instant
 from tests.support import evm
 from tests.support.committee import at
 from tests.support.encryption import SEED, DecryptingHarness, add_encryption_keys
-from tests.support.execution import ALICE, verify_token
+from tests.support.execution import ALICE, BOB, CAROL, verify_token
 
 
 class Node(DecryptingHarness):
@@ -39,6 +45,26 @@ class Node(DecryptingHarness):
         assert isinstance(outer, ClientItem)
         assert isinstance(inner, ClientItem)
         return outer, inner
+
+    def encrypt_junk(self, channel: int, gas: int) -> ClientItem:
+        """Return a checked encrypted bundle that declares gas and has no plaintext that could spend any."""
+        header = BundleHeader(self.genesis.chain_id, (ALICE, BOB, CAROL)[channel // 16], channel % 16, 0, 0, 2**40)
+        checked = self.check(make_encrypted_bundle(b"", header, [self.recipients], SEED, gas))[1]
+        assert isinstance(checked, ClientItem)
+        return checked
+
+    def make_plain(self, **fields: Any) -> ClientItem:
+        checked = self.check_item(evm.encode_plain(self.make(value=1, **fields)))
+        assert isinstance(checked, ClientItem)
+        return checked
+
+    def execute_lane(self) -> list[Digest]:
+        """Execute the items in the lane as one block, and return their ids."""
+        ids, self.lane = self.lane, []
+        items = [item for item in map(self.mempool.get, ids) if item is not None]
+        consumers = map_consumed_sequences(items, self.execute_items([(item.item_bytes, item) for item in items]))
+        self.mempool.on_executed([key for key, _ in consumers], ids, self.engine.height, at(0), consumers)
+        return ids
 
     def add(self, *items: CheckedItem) -> None:
         self.mempool.restore(items, at(0), is_batched=False)
@@ -65,3 +91,39 @@ def test_O11_decrypted_transaction_replaces_a_pending_one_with_its_nonce() -> No
     dropped = node.mempool.dropped.get(rival.id)
     assert dropped is not None
     assert (dropped.reason, dropped.replaced_by, node.mempool.size) == (DropReason.REPLACED, inner.id, 0)
+
+
+def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactions() -> None:
+    node = Node()
+    node.add(*(node.encrypt_junk(channel, MAX_ITEM_GAS) for channel in range(20)))
+    plain = [node.make_plain(gas=node.engine.available_gas // 4) for _ in range(3)]
+    node.add(*plain)
+    for each in plain:
+        assert each.id in node.execute_lane()
+
+
+def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
+    node = Node()
+    node.add(*(node.make_plain(gas=MAX_ITEM_GAS) for _ in range(3)))
+    node.add(*(node.encrypt_junk(channel, node.engine.available_gas // 8) for channel in range(3)))
+    assert [len(node.execute_lane()) for _ in range(3)] == [2, 2, 2]
+
+
+def test_O11_block_does_not_revisit_every_waiting_channel(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Bundles that wait for both gas and a place in the backlog must not change lists after every block."""
+    node, visits, unpark = Node(), [], TransactionQueues.unpark
+    node.add(*(node.encrypt_junk(channel, MAX_ITEM_GAS) for channel in range(32)))
+    node.add(*(node.encrypt_junk(channel, 0) for channel in range(32, 47)))
+
+    def count(*arguments: Any) -> Any:
+        visits.append(arguments)
+        return unpark(*arguments)
+
+    monkeypatch.setattr(TransactionQueues, "unpark", count)
+    assert len(node.lane) == 16
+    del node.lane[1:]
+    node.execute_lane()
+    assert (len(node.lane), len(visits)) == (1, 1)
+    node.mempool._decryption_pacer.rebind(4, 60)  # The next block frees the gas, but leaves no place.
+    node.execute_lane()
+    assert (len(node.lane), len(visits)) == (0, 1)
