@@ -131,7 +131,7 @@ class BlockDecryption:
 
         Once `round` is set, the caller must complete it before it resumes the generator.
         """
-        self._admit(bundles, system)
+        yield from self._admit(bundles, system)
         valid: list[tuple[_Admitted, Ciphertext]] = []
         for admitted in self._admissions:
             if isinstance(admitted, _Admitted):
@@ -159,7 +159,7 @@ class BlockDecryption:
         result = results[admitted.plaintext_index]
         return (_make_plaintext_abort(result.reason) if result.status is Status.INADMISSIBLE else COMMIT), admitted.fee
 
-    def _admit(self, bundles: Sequence[Bundle], system: Journal) -> None:
+    def _admit(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
         """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
         parameters, room = self._genesis.parameters, get_block_capacity(self._allocation)
         available_gas = gas_budget.get_available_gas(system.get_amount, self._header.time_ms, parameters)
@@ -174,6 +174,7 @@ class BlockDecryption:
             self._admissions.append(rejection or _Admitted(bundle, fee))
             if rejection is None:
                 room, available_gas = room - 1, available_gas - gas
+            yield 1
 
     def _verify(self, admitted: _Admitted) -> Ciphertext | None:
         bundle = admitted.bundle

@@ -11,6 +11,7 @@ from msgspec import structs
 from sequencer.crypto import pvss
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
+from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -239,6 +240,33 @@ def test_bundle_beyond_the_capacity_stays_secret_until_the_next_block(harness: D
     block = harness.execute(*bundles)
     assert list_results(block) == ["COMMIT"] * 2 * MAX_ENCRYPTED_PER_BLOCK + ["DECRYPTION_FULL"]
     assert list_results(harness.execute(bundles[-1])) == ["COMMIT", "COMMIT"]
+
+
+def test_admission_of_many_bundles_is_spread_over_several_steps(
+    harness: DecryptingHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Rejected bundles are free, so a Byzantine lane can order thousands. The node must still vote meanwhile."""
+    checks, check_payer = [], system_state.check_payer
+
+    def count(*arguments: Any) -> Rejection | None:
+        checks.append(arguments)
+        return check_payer(*arguments)
+
+    monkeypatch.setattr(system_state, "check_payer", count)
+    item = harness.check(harness.encrypt(make_payment(harness, sequence=1)))
+    harness.engine.begin(make_child(harness.engine.header), [item] * 1_000, verify_token)
+    assert not harness.engine.step(64)
+    assert len(checks) == 64
+    assert list_results(harness.engine.complete()) == ["SEQUENCE_GAP"] * 1_000
+
+
+def test_negative_declared_gas_is_malformed(harness: DecryptingHarness) -> None:
+    item, _ = harness.check(replace_leg(harness.encrypt(make_payment(harness)), operations=(Operation(DECRYPT, (1,)),)))
+    altered = item.replace(b"decrypt\x91\x01", b"decrypt\x91\xff")
+    checked = harness.check_item(altered)
+    assert altered != item
+    assert isinstance(checked, Rejection)
+    assert checked.reason is Reason.MALFORMED
 
 
 def test_ethereum_bundle_commits_on_both_rollups(harness: DecryptingHarness) -> None:
