@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond."
       - alert: SequencerStoppedSigning
-        expr: sequencer_health_problem{problem=~"alarm|not_signing|frozen"} == 1
+        expr: sequencer_health_problem{problem=~"alarm|not_signing|wrong_key|frozen"} == 1
         for: 0m
         labels:
           severity: critical

@@ -33,6 +33,7 @@ class Problem(enum.StrEnum):
     ALARM = enum.auto()
     L1_FINALITY_VIOLATED = enum.auto()
     NOT_SIGNING = enum.auto()
+    WRONG_KEY = enum.auto()
     FROZEN = enum.auto()
     CLIENT_UNAVAILABLE = enum.auto()
     NO_PEERS = enum.auto()
@@ -99,7 +100,7 @@ class HealthMonitor(Collector):
         self._logged = set(problems)
         if not problems:
             self._log.info("healthy", height=height)
-        elif Problem.STARTING in problems:
+        elif Problem.STARTING in problems and Problem.WRONG_KEY not in problems:
             self._log.info("unhealthy", height=height, problems=problems)
         else:
             self._log.warning("unhealthy", height=height, problems=problems)
@@ -154,6 +155,8 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.L1_FINALITY_VIOLATED, statistics.inbox_halt_reason
     if statistics.observer_reason is not None:
         yield Problem.NOT_SIGNING, statistics.observer_reason
+    if statistics.key_mismatch is not None:
+        yield Problem.WRONG_KEY, statistics.key_mismatch
     if statistics.executor is not None and statistics.executor.is_frozen:
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
     elif statistics.executor is not None and statistics.executor.client_error is not None:

@@ -115,6 +115,7 @@ class Components:
         """The committee of the epoch in which these components run."""
         self._redirected_fetches = 0
         self.index, self._keys = config.find_member(self.committee)
+        self.key_mismatch = config.find_key_mismatch(self.committee)
         head = self.engine.header.get_base(self.committee.size) if is_next_epoch else self.engine.header
         # An observer keeps this key. Shares depend only on the finalized block, so they cannot conflict (H7).
         decryption_key = None if self._keys is None else self._keys.decryption_key

@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from sequencer.crypto.pvss import derive_public_key
 from sequencer.crypto.signatures import Verifier
+from sequencer.ethereum.transaction import get_address
 from sequencer.execution.vm.definition import VMDefinition
 from sequencer.execution.vm.registry import BUILTIN_VMS
 from sequencer.interop.attester import ExecutorIdentity
@@ -19,6 +21,7 @@ from sequencer.types.genesis import Genesis
 from sequencer.types.item import CheckedItem, check_item
 from sequencer.types.primitives import RollupId, ValidatorIndex
 from sequencer.types.private_keys import PrivateKeys
+from sequencer.types.share_allocation import allocate_shares
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +75,21 @@ class ReplicaConfig:
             if validator.public_key in own:
                 return index, own[validator.public_key]
         return None, None
+
+    def find_key_mismatch(self, committee: Committee) -> str | None:
+        """Describe the keys of this member that differ from its registered ones and that the network needs, if any."""
+        index, keys = self.find_member(committee)
+        if index is None or keys is None:
+            return None
+        validator, problems = committee.validators[index], []
+        encryption_key = keys.decryption_key and derive_public_key(keys.decryption_key)
+        if allocate_shares(committee) is not None and encryption_key != validator.encryption_key:
+            registered = f"the registered encryption key 0x{validator.encryption_key.hex()}"
+            problems.append(f"encryption.pem does not match {registered}, so no decryption shares are released")
+        if self.genesis.l1 is not None and (keys.l1_key and get_address(keys.l1_key)) != validator.l1_address:
+            registered = f"the registered L1 address 0x{validator.l1_address.hex()}"
+            problems.append(f"l1.pem does not match {registered}, so no L1 checkpoints are signed")
+        return "; ".join((*problems, "restore the key file and restart, or register new keys")) if problems else None
 
     def check_item(self, item: bytes, *, is_verified: bool = False) -> CheckedItem:
         """Decode a stored item and apply the stateless checks, including its signatures unless `is_verified` (A3)."""

@@ -101,6 +101,8 @@ class ReplicaStatistics:
     """Event counts by name."""
     inbox_halt_reason: str | None = None
     """Why the node no longer signs segments of the L1 inbox, if it has stopped (B7)."""
+    key_mismatch: str | None = None
+    """Which keys of this validator are not the registered ones, if any (H7, E5)."""
 
 
 def collect_epoch_counters(components: Components) -> dict[str, int]:
@@ -152,6 +154,7 @@ def collect_statistics(components: Components, own_counters: Counter[str]) -> Re
         faulty_snapshot_peers=components.state_sync.get_faulty_peers(),
         executor=components.attestations.get_status(),
         inbox_halt_reason=components.inbox.halt_reason,
+        key_mismatch=components.key_mismatch,
         counters={
             "items_admitted": mempool.admitted,
             "items_rejected": mempool.rejected,

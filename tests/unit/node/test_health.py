@@ -18,7 +18,7 @@ GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
 HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
 HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
-    ("alarm", "inbox_halt_reason", "observer_reason", "executor", "sync_state", "clock_skew_ms")
+    ("alarm", "inbox_halt_reason", "observer_reason", "key_mismatch", "executor", "sync_state", "clock_skew_ms")
 )
 
 
@@ -32,6 +32,7 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"alarm": "diverged"}, {"alarm"}),
         ({"inbox_halt_reason": "block 7 changed"}, {"l1_finality_violated"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
+        ({"key_mismatch": "encryption.pem does not match"}, {"wrong_key"}),
         (
             {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=True, dispute=None)},
             {"frozen"},
