@@ -156,7 +156,7 @@ class LightClient:
         """
         known = self.archive.get(change.epoch)
         if self.trust is not None:
-            _check_trusted(change, self.trust)
+            _check_trusted(change, self.trust, self.genesis)
             if known is not None and known.commitment != change.commitment:
                 message = f"trust: {self.trust} contradicts the saved state; correct it or delete that state"
                 raise LocalError(message, check="trust.mismatch")
@@ -230,10 +230,15 @@ def _describe_age(age_ms: float) -> str:
     return f"{days:.0f} days ago" if days >= 2 else f"{age_ms / 1000:.0f} s ago"
 
 
-def _check_trusted(change: EpochChange, trust: TrustedEpoch) -> None:
+def _check_trusted(change: EpochChange, trust: TrustedEpoch, genesis: Genesis) -> None:
     commitment = change.commitment
     if (change.epoch, commitment.digest) != trust or not commitment.is_closing:
         raise VerificationError(f"trust: the end of epoch {change.epoch} is not {trust}", check="trust.digest")
+    if commitment.chain_id != genesis.chain_id:  # A genesis from a node could name any committee for epochs 0 and 1.
+        message = (
+            f"trust: belongs to chain id {commitment.chain_id.hex()}, but the genesis has {genesis.chain_id.hex()}"
+        )
+        raise VerificationError(message, check="trust.chain_id")
     if change.get_next_committee().digest != commitment.next_validators_hash:
         message = f"end of epoch {change.epoch}: the validators do not match next_validators_hash"
         raise VerificationError(message, check="epoch_change.next_validators")

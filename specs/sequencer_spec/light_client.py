@@ -31,6 +31,7 @@ class LightClient:
         """Continue from the end of an epoch that the user trusts (E10)."""
         commitment = change.commitment
         require((commitment.epoch, commitment.digest) == (epoch, digest), "the commitment must be the trusted one")
+        require(commitment.chain_id == self.genesis.chain_id, "the commitment must belong to the genesis")
         require(commitment.is_closing, "the commitment must be that of a closing block")
         following = make_committee(self.genesis.chain_id, epoch + 1, change.next_validators)
         require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")

@@ -99,6 +99,7 @@ def _list_cases() -> list[Case]:
         ("A receipt by unbonded keys", "E9.1", h.ask([third], old, trust=third, now_ms=expiry - 1)),
         ("Another end of the trusted epoch", "E10.1", h.ask([late_start], new, trust=third)),
         ("A trusted epoch with other next validators", "E10.2", h.ask([other_members], old, trust=third)),
+        ("A trusted epoch with a forged genesis", "E10.3", seeded.ask([first], seeded.commit(1, 15), trust=first)),
     ]
     return samples.list_validity_cases(_verify, lambda given: given, valid, invalid)
 

@@ -46,6 +46,14 @@ def test_E9_expired_client_asks_for_a_starting_point_and_continues_from_it() -> 
     assert verify_trusted(verify_receipt, make_receipt(3, 35), light, now_ms).height == 35
 
 
+def test_E10_starting_point_does_not_vouch_for_the_genesis_of_another_network() -> None:
+    forged = Genesis.from_bytes(encode(History(START_MS + 1).genesis))
+    light = LightClient(forged, verify_ed25519, TrustedEpoch(0, CHANGES[0].commitment.digest))
+    with pytest.raises(VerificationError) as raised:
+        light.apply(CHANGES[0], NOW_MS)
+    assert raised.value.check == "trust.chain_id"
+
+
 def test_E11_block_is_current_only_up_to_the_maximum_age() -> None:
     light = make_client()
     block = verify_trusted(verify_receipt, make_receipt(3, 35, time_ms=NOW_MS), light, NOW_MS)

@@ -116,6 +116,7 @@ export class LightClient {
     ensure(closing.epoch === this.#epoch, `expected the end of epoch ${this.#epoch}`);
     if (this.#trustedDigest === undefined) this.accept(closing, certificate);
     else ensure(hashCommitment(closing) === this.#trustedDigest, "the epoch change is not the trusted one");
+    ensure(closing.chainId === this.genesis.chainId, "the epoch change is from another network");
     ensure(BigInt(closing.claimsRoot) !== 0n, "the commitment does not close its epoch");
     const isNamed = hashCommittee(closing.epoch + 1n, nextValidators) === closing.nextValidatorsHash;
     ensure(isNamed, "the commitment names other next validators");
