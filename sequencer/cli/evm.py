@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from sequencer.sdk.evm import Call, EvmClient, Outcome
 
 FAUCET_WEI = 100 * 10**18
-_LEG_USAGE = "--leg ROLLUP TO [SIG [ARGS]...] [--value AMOUNT]"
+_LEG_USAGE = "--leg ROLLUP TO [SIG [ARGS]...] [--value AMOUNT] [--nonce N]"
 _T = TypeVar("_T")
 
 app = typer.Typer(help="Send atomic bundles to EVM rollups.", rich_markup_mode=None)
@@ -61,7 +61,8 @@ def bundle(
     ROLLUP is a name or a chain id. TO, SIG and ARGS are those of `cast send`, and SIG may be hex calldata. Without
     --gas-limit, a bundle whose simulation aborts is not sent. The exit code is 1 after an abort.
 
-    --encrypt needs --payer and --gas-limit. With a remote node, it also needs --genesis or --trust.
+    --encrypt needs --payer and --gas-limit. With a remote node, it also needs --genesis or --trust. Give each rollup's
+    first leg a --nonce to hide the sender from the node.
 
     \b
     Example:
@@ -86,7 +87,9 @@ def bundle(
         try:
             if payer is not None:
                 wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
-                return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts.get(payer)), names
+                if payer not in wallet.accounts:
+                    raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
+                return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts[payer]), names
             return await (client.simulate if simulate else client.send_bundle)(calls), names
         except RevertedError as error:
             if error.outcome is None:
@@ -113,7 +116,9 @@ def parse_key(option: str, text: str) -> bytes:
 
 def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Call]:
     """Turn the words of all `--leg` options into calls, or raise `CommandError`."""
-    words = [part for word in words for part in (word.split("=", 1) if re.match("--(leg|value)=", word) else [word])]
+    words = [
+        part for word in words for part in (word.split("=", 1) if re.match("--(leg|value|nonce)=", word) else [word])
+    ]
     starts = [index for index, word in enumerate(words) if word == "--leg"]
     if starts[:1] != [0]:
         raise CommandError(f"unexpected {words[0]!r}; expected {_LEG_USAGE}")
@@ -130,10 +135,11 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Call:
     from sequencer.sdk.abi import encode_call, parse_argument, parse_signature
     from sequencer.sdk.evm import Call
 
-    value = 0
-    if "--value" in words[:-1]:
-        index = words.index("--value")
-        value, words = parse_argument("uint256", words[index + 1]), words[:index] + words[index + 2 :]
+    options: dict[str, int] = {}
+    for name, kind in (("value", "uint256"), ("nonce", "uint64")):
+        if f"--{name}" in words[:-1]:
+            index = words.index(f"--{name}")
+            options[name], words = parse_argument(kind, words[index + 1]), words[:index] + words[index + 2 :]
     if len(words) < 2 or any(word.startswith("--") for word in words):
         raise LocalError(f"expected {_LEG_USAGE}, got {' '.join(words)!r}")
     rollup, to, signature, *texts = words if len(words) > 2 else [*words, "0x"]
@@ -145,7 +151,8 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Call:
             raise LocalError(f"{signature}: expected {len(kinds)} arguments, got {len(texts)}")
         data = encode_call(signature, *map(parse_argument, kinds, texts))
     chain = int(rollup) if re.fullmatch("[0-9]{1,20}", rollup) else rollup
-    return Call(chain, parse_argument("address", to), data, key=key, value=value, gas=gas)
+    value, nonce = options.get("value", 0), options.get("nonce")
+    return Call(chain, parse_argument("address", to), data, key=key, value=value, gas=gas, nonce=nonce)
 
 
 def _print_outcome(outcome: Outcome, rollups: Sequence[str], as_json: bool) -> None:

@@ -95,7 +95,7 @@ class Wallet:
             if bundle is not None and draft.get("sequence") is None:
                 signed = self.sign(bundle | {"sequence": account.pending_sequences[bundle["channel"]]})
             item = await self.client.encrypt(signed, payer)
-            item.check_funds(account.fee_balance)
+            item.check_funds(account)
             return await self._send(item.signed.item_bytes, preflight=False), item
 
     async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:

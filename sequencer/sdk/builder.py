@@ -13,6 +13,7 @@ from dataclasses import replace
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
 from sequencer.codec import encode
+from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.errors import LocalError
 from sequencer.execution.vm.registry import make_vm_factory
@@ -64,6 +65,8 @@ class Account:
             raise LocalError(f"seed: must have 32 bytes, not {len(seed)}")
         self._signer = Ed25519Signer(seed)
         self.name = name
+        self.encryption_seed = hash_tagged(Tag.PVSS_NONCE, seed)
+        """The secret that randomizes this payer's ciphertexts (H1)."""
 
     @property
     def address(self) -> Address:

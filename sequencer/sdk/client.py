@@ -64,7 +64,7 @@ from sequencer.light.committees import VerifiedCommittees
 from sequencer.light.receipts import get_transaction_hashes
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
-from sequencer.sdk.encryption import EncryptedItem, encrypt_item, fetch_committees
+from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
 from sequencer.sdk.errors import (
     DEADLINE,
@@ -408,7 +408,7 @@ class Client(RpcCaller):
         async with self._channel_locks.setdefault((payer, channel), anyio.Lock()):
             item = await sign(account := await self.get_account(payer))
             if isinstance(item, EncryptedItem):
-                item.check_funds(account.fee_balance)
+                item.check_funds(account)
             submission = _Submission(self, item, seconds)
             await submission.start()
         return await submission.finish()
@@ -462,9 +462,12 @@ class Client(RpcCaller):
             DroppedError: Every reachable node reports it as replaced, expired, inadmissible or evicted.
             NotFinalError: The transaction is not final after `seconds`, but a node may have it.
         """
-        if encrypt and payer is None:
-            raise LocalError("payer: pass the account of the bundle's payer, which must sign the encrypted bundle")
-        submission = _Submission(self, await self.encrypt(signed, payer) if encrypt and payer else signed, seconds)
+        check_payer_option(encrypt, payer)
+        item: SignedBundle | EncryptedItem = signed
+        if payer is not None:
+            item = await self.encrypt(signed, payer)
+            item.check_funds(await self.get_account(payer.address))
+        submission = _Submission(self, item, seconds)
         await submission.start()
         return await submission.finish()
 

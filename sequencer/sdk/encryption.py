@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import secrets
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.results import AccountResponse
 from sequencer.codec import decode
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
@@ -36,18 +36,33 @@ class EncryptedItem:
     """An encrypted bundle together with its plaintext. Only `signed` may be sent to a node."""
 
     signed: SignedBundle
-    plaintext: ClientItem
+    plaintext: ClientItem = field(repr=False)
     fee: int
     """The sum of both fees, without those for new state and held keys. Ethereum transactions pay for gas instead."""
 
-    def check_funds(self, fee_balance: int) -> None:
+    def check_funds(self, payer: AccountResponse) -> None:
         """Raise `RejectedError` unless the balance covers both fees. A node could check only the first."""
-        if fee_balance < self.fee:
-            message = (
-                f"the payer has a fee balance of {fee_balance} but needs {self.fee} for the encrypted bundle and its "
-                "plaintext; fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`"
+        bundle = self.signed.bundle
+        may_have_paid = payer.sequences[bundle.channel] > bundle.sequence
+        if payer.fee_balance < self.fee and not may_have_paid:
+            raise make_unfunded_error(
+                "$.payer",
+                f"the payer has a fee balance of {payer.fee_balance} but needs {self.fee} for the encrypted bundle and "
+                "its plaintext; fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`",
             )
-            raise RejectedError(ErrorCode.REJECTED, message, {"reason": Reason.UNFUNDED.value, "path": "$.payer"})
+
+
+def make_unfunded_error(path: str, message: str) -> RejectedError:
+    """Return the rejection that a node would give if it could read the plaintext."""
+    return RejectedError(ErrorCode.REJECTED, message, {"reason": Reason.UNFUNDED.value, "path": path})
+
+
+def check_payer_option(encrypt: bool, payer: Account | None) -> None:
+    """Raise `LocalError` unless both or neither are given, so that a forgotten `encrypt` reveals nothing."""
+    if encrypt and payer is None:
+        raise LocalError("payer: pass the account that signs and pays for the encrypted bundle")
+    if payer is not None and not encrypt:
+        raise LocalError("payer: requires encrypt=True; omit it to send in the clear")
 
 
 async def fetch_committees(light: LightClient, node: RpcCaller, max_age_seconds: float) -> VerifiedCommittees:
@@ -75,16 +90,21 @@ def encrypt_item(
 ) -> EncryptedItem:
     """Encrypt an item that is bound to `header` (H5). `gas` is the sum of its Ethereum transactions' limits.
 
+    The same item, payer and recipients always give the same encrypted bundle, so a repeated send is recognized.
+
     Raises:
         LocalError: The item is invalid or too large, `payer` is not that of the header, or a validator has no key.
     """
+    if payer.address != header.payer:
+        problem = f"the bundle's payer 0x{header.payer.hex()} must sign the encrypted bundle"
+        raise LocalError(f"payer: {problem}, not 0x{payer.address.hex()}", check="encrypt.payer")
     recipients = []
     for committee in verified.committees:
         if (allocation := allocate_shares(committee)) is None:
             problem = f"a validator of epoch {committee.epoch} has no encryption key"
             raise LocalError(f"encrypt: {problem}, so this network accepts only plain bundles", check="encrypt.keys")
         recipients.append(allocation.recipients)
-    bundle = make_encrypted_bundle(item, header, recipients, secrets.token_bytes(32), round_gas(gas))
+    bundle = make_encrypted_bundle(item, header, recipients, payer.encryption_seed, round_gas(gas))
     # The network would charge for the encrypted bundle before it could find these faults.
     plaintext = check_plaintext(item, bundle, genesis.item_rules, verify_ed25519)
     if isinstance(plaintext, Rejection):

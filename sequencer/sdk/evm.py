@@ -14,6 +14,7 @@ For a rollup that runs on anvil, the URLs must include one of its executors. Suc
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from typing import Any, Self, TypeAlias
@@ -31,13 +32,15 @@ from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.errors import DecodeError, LocalError, VerificationError
 from sequencer.ethereum.binding import MARKER_GAS, add_marker, compute_binding
 from sequencer.ethereum.block import BASE_FEE
+from sequencer.ethereum.state import Account as EvmAccount
+from sequencer.ethereum.state import make_account_key, read_account
 from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
 from sequencer.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.builder import DEFAULT_VALID_HEIGHTS, Account
-from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, POLL_SECONDS, Client
-from sequencer.sdk.encryption import EncryptedItem, encrypt_item
+from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
+from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, make_unfunded_error
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
     ClientError,
@@ -46,7 +49,7 @@ from sequencer.sdk.errors import (
     ResponseError,
     UnreachableError,
 )
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import Backoff, Endpoint
 from sequencer.types.bundle import BundleHeader
 from sequencer.types.claims import WITHDRAWALS_ADDRESS
 from sequencer.types.client_bundle import make_client_legs
@@ -65,10 +68,14 @@ from sequencer.types.outcome import Status
 from sequencer.types.primitives import Digest, Height
 
 DEFAULT_VALID_SECONDS = 120
+ENCRYPTED_VALID_UNTIL = 2**53 - 1
+"""The encrypted bundle's window limits a plaintext. One that expired earlier would be revealed without running."""
 GATEWAY_POLL_SECONDS = 0.2
 
 Conditions: TypeAlias = Sequence[Mapping[str, Any]]
 """ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
+_Sender: TypeAlias = tuple[int, bytes]
+"""A chain id and an address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +216,7 @@ class EvmClient(AsyncResource):
         self.client = urls if isinstance(urls, Client) else Client(urls, genesis)
         self._has_genesis = genesis is not None or isinstance(urls, Client)
         self._nonce_lock = anyio.Lock()
+        self._newest_outcome_height = 0
         self._executors: dict[str, Endpoint] = {}
 
     async def __aenter__(self) -> Self:
@@ -363,6 +371,7 @@ class EvmClient(AsyncResource):
 
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         _check_covers(receipt, item.hashes)
+        self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
         legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
@@ -423,7 +432,8 @@ class EvmClient(AsyncResource):
         self, call: Call, *, encrypt: bool = False, payer: Account | None = None, seconds: float = DEFAULT_WAIT_SECONDS
     ) -> Outcome:
         """Sign and send a single transaction, and wait for it. `send_bundle` describes the options and errors."""
-        if encrypt:
+        check_payer_option(encrypt, payer)
+        if payer is not None:
             return await self._send_encrypted([call], payer, seconds, is_bundle=False)
         async with self._nonce_lock:
             await self.submit(item := await self.sign_transaction(call))
@@ -443,9 +453,11 @@ class EvmClient(AsyncResource):
 
         With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
         pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A
-        call without a nonce reveals its sender and rollup to the node. This may also raise `DecryptionError`.
+        call without a nonce reveals its sender and rollup to the node. By default the calls are valid for as long as
+        the encrypted bundle, which is 1,000 blocks. This may also raise `RejectedError` and `DecryptionError`.
         """
-        if encrypt:
+        check_payer_option(encrypt, payer)
+        if payer is not None:
             return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
         async with self._nonce_lock:
             await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
@@ -454,42 +466,43 @@ class EvmClient(AsyncResource):
     async def _send_encrypted(
         self,
         calls: Sequence[Call],
-        payer: Account | None,
+        payer: Account,
         seconds: float,
         valid_until: int | None = None,
         conditions: Conditions = (),
         *,
         is_bundle: bool = True,
     ) -> Outcome:
-        if payer is None:
-            raise LocalError("payer: pass the sequencer account that pays for the encrypted bundle")
         limits, keys = self._list_encrypted_limits(calls), [_require_key(call) for call in calls]
         network_id, sent = self.client.genesis.chain_id, list[tuple[SignedItem, EncryptedItem]]()
+        valid_until = ENCRYPTED_VALID_UNTIL if valid_until is None else valid_until
+        if valid_until < (await self.client.get_committees()).time_ms // 1_000:
+            raise LocalError(f"valid_until: {valid_until} has passed; choose a later timestamp or omit it")
 
         async def sign(account: AccountResponse) -> EncryptedItem:
-            verified, height = await self.client.get_committees(), account.height
+            # The window is the plaintext's only deadline by default, so the node must not choose its start.
+            height = (await self.client.get_state_proof("fee_balance", address=payer.address)).height
+            verified = await self.client.get_committees()
             window = (height, height + DEFAULT_VALID_HEIGHTS)
             header = BundleHeader(network_id, payer.address, 0, account.pending_sequences[0], *window)
             marked = [add_plaintext_marker(transaction, header) for transaction in transactions]
             if is_bundle:
-                default = max(verified.time_ms // 1_000, int(time.time())) + DEFAULT_VALID_SECONDS
-                item = bind_and_sign(
-                    network_id, marked, keys, default if valid_until is None else valid_until, conditions
-                )
+                item = bind_and_sign(network_id, marked, keys, valid_until, conditions)
             else:
                 item = SignedItem((sign_transaction(marked[0], keys[0]),))
-            sent.append(
-                (item, encrypt_item(item.item_bytes, header, payer, self.client.genesis, verified, sum(limits)))
-            )
-            return sent[0][1]
+            encrypted = encrypt_item(item.item_bytes, header, payer, self.client.genesis, verified, sum(limits))
+            assert isinstance(encrypted.plaintext, EvmBundle)
+            self._check_balances(encrypted.plaintext, senders)
+            sent.append((item, encrypted))
+            return encrypted
 
         # No node counts encrypted transactions in a pending nonce, so the next send must wait for this one.
         async with self._nonce_lock:
-            await self._wait_for_earlier_transactions(calls, seconds)
-            transactions = await self._complete(calls, limits)
+            senders = await self._prove_senders(calls, seconds)
+            transactions = await self._complete(calls, limits, {key: each.nonce for key, each in senders.items()})
             receipt = await self.client.transact_with(sign, payer.address, seconds=seconds)
-        ((item, encrypted),) = sent
-        return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
+            ((item, encrypted),) = sent
+            return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
 
     def _list_encrypted_limits(self, calls: Sequence[Call]) -> list[int]:
         """Return the gas limits including the marker, or raise `LocalError` if the calls cannot be encrypted."""
@@ -504,16 +517,42 @@ class EvmClient(AsyncResource):
             limits.append(call.gas + MARKER_GAS)
         return limits
 
-    async def _wait_for_earlier_transactions(self, calls: Sequence[Call], seconds: float) -> None:
-        """A plaintext runs first in its block, so it could overtake a pending transaction and be revealed in vain."""
-        accounts = {(self.get_rollup(call.rollup).name, call.sender) for call in calls if call.nonce is None}
-        deadline = anyio.current_time() + seconds
-        for rollup, sender in accounts:
-            pending = await self.get_nonce(rollup, sender)
-            while read_quantity(await self.request(rollup, "eth_getTransactionCount", sender, "latest"), "$") < pending:
+    async def _prove_senders(self, calls: Sequence[Call], seconds: float) -> dict[_Sender, EvmAccount]:
+        """Return the account of each sender whose first call has no nonce, after its pending transactions have run.
+
+        A wrong nonce would reveal the plaintext without running it, so the node's word can only delay the result. The
+        wait is needed because a plaintext runs first in its block, and could overtake a pending transaction.
+        """
+        first_calls = {self._get_sender(call): call for call in reversed(calls)}
+        accounts, deadline = {}, anyio.current_time() + seconds
+        for sender, call in first_calls.items():
+            if call.nonce is not None:
+                continue
+            rollup, key, backoff = self.get_rollup(call.rollup).name, make_account_key(call.sender), Backoff()
+            pending = await self.get_nonce(rollup, call.sender)
+            while True:
+                proof = await self.client.get_state_proof("state", rollup=rollup, key=key)
+                accounts[sender] = read_account({key: proof.value}, call.sender)
+                if accounts[sender].nonce >= pending and proof.height >= self._newest_outcome_height:
+                    break
                 if anyio.current_time() > deadline:
-                    raise LocalError(f"{to_hex(sender)} has pending transactions on {rollup}; wait or set the nonce")
-                await anyio.sleep(POLL_SECONDS)
+                    problem = f"{to_hex(call.sender)} has pending transactions on {rollup}, or the node is behind"
+                    raise LocalError(f"{problem}; wait, set the nonce or use another node")
+                await anyio.sleep(backoff.next_delay())
+        return accounts
+
+    def _check_balances(self, plaintext: EvmBundle, accounts: Mapping[_Sender, EvmAccount]) -> None:
+        """Raise `RejectedError` if one of these accounts cannot pay for its transactions in advance (A31)."""
+        costs = Counter[_Sender]()
+        for index, transaction in enumerate(plaintext.transactions):
+            chain_id, address = sender = (transaction.chain_id or 0, transaction.sender)
+            costs[sender] += plaintext.get_max_cost(transaction)
+            if sender in accounts and (balance := accounts[sender].balance) < costs[sender]:
+                problem = f"has {balance} wei on {self.get_rollup(chain_id).name} but needs {costs[sender]}"
+                raise make_unfunded_error(f"calls[{index}]", f"the sender {to_hex(address)} {problem}; fund it first")
+
+    def _get_sender(self, call: Call) -> _Sender:
+        return self.get_rollup(call.rollup).chain_id, call.sender
 
     async def withdraw(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Outcome:
         """Withdraw ether to an L1 address, by default the sender's. It is payable once the epoch is anchored (B6)."""
@@ -549,12 +588,14 @@ class EvmClient(AsyncResource):
         quantities = {name: hex(number) for name, number in numbers.items() if number is not None}
         return {"from": call.sender, "input": call.data, **quantities} | ({"to": call.to} if call.to else {})
 
-    async def _complete(self, calls: Sequence[Call], limits: Sequence[int]) -> list[Transaction]:
-        """Return unsigned transactions in which each sender's nonces are consecutive."""
+    async def _complete(
+        self, calls: Sequence[Call], limits: Sequence[int], nonces: Mapping[_Sender, int] | None = None
+    ) -> list[Transaction]:
+        """Return unsigned transactions with consecutive nonces per sender, starting from `nonces` or the node's."""
         transactions: list[Transaction] = []
-        following: dict[tuple[int, bytes], int] = {}
+        following = dict(nonces or {})
         for call, gas in zip(calls, limits, strict=True):
-            chain_id, sender = self.get_rollup(call.rollup).chain_id, call.sender
+            chain_id, sender = self._get_sender(call)
             nonce = following.get((chain_id, sender)) if call.nonce is None else call.nonce
             if nonce is None:
                 nonce = await self.get_nonce(chain_id, sender)

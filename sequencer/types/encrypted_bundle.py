@@ -85,7 +85,7 @@ def make_encrypted_bundle(
             carry `compute_plaintext_marker(header)`.
         header: The public fields.
         recipients: Those of one or two committees. Equal recipients get one ciphertext.
-        seed: 32 secret random bytes.
+        seed: 32 secret random bytes, which may be reused for other items.
         gas: At least the sum of the Ethereum transactions' gas limits. It is public.
     """
     label = compute_label(header, gas)

@@ -85,6 +85,21 @@ async def test_cosigned_bundle_gets_the_receipt_of_its_plaintext_and_pays_both_f
         assert (overdraft.status, overdraft.reason[:8]) == (Status.ABORT, "NO:alpha")
 
 
+async def test_repeated_send_of_a_signed_bundle_returns_its_receipt_and_pays_once(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    node, carol = server.node, Account(bytes(32))
+    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+        signed = sign_bundle(make_payment(client).build(carol, 0, 0), [ALICE, carol])
+        encrypted = await client.encrypt(signed, carol)
+        assert repr(encrypted.plaintext) not in repr(encrypted)
+        await client.pay(ALICE, carol.address, encrypted.fee)
+        first = await client.send_and_wait(signed, encrypt=True, payer=carol)
+        balance = node.engine.get_fee_balance(carol.address)
+        second = await client.send_and_wait(signed, encrypt=True, payer=carol)
+    assert (second.bundle_id, second.height) == (signed.id, first.height)
+    assert node.engine.get_fee_balance(carol.address) == balance
+
+
 async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certified(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,8 +112,8 @@ async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certifi
         node.advance(is_certified=False)  # The node now reports a commit, but cannot prove it.
         seen = len(requests)
         await wait_until(lambda: len(requests) >= seen + 5)
-        allowed = {"seq_getNextCommittee", "seq_sendTransaction", "seq_getTransactionReceipt", "seq_status"}
-        assert {method for method, _ in requests} <= allowed
+        allowed = {"getNextCommittee", "getAccount", "sendTransaction", "getTransactionReceipt", "status"}
+        assert {method.removeprefix("seq_") for method, _ in requests} <= allowed
         assert not [secret for secret in secrets if secret in str(requests)]
         node.advance()
     assert swap.id.hex() in requests[-1][1]
@@ -171,8 +186,11 @@ async def test_balance_that_covers_only_one_fee_is_refused_early_or_explained(nu
         await client.pay(ALICE, carol.address, fees.compute_fee(encrypted.signed.bundle, node.genesis.parameters) + 99)
         with pytest.raises(RejectedError, match="for the encrypted bundle and its plaintext"):
             await client.transact(builder, carol, encrypt=True)
-        with pytest.raises(DecryptionError, match="Fund the payer for both fees") as raised:
+        with pytest.raises(RejectedError, match="for the encrypted bundle and its plaintext"):
             await client.send_and_wait(signed, encrypt=True, payer=carol)
+        await client.send(encrypted.signed)
+        with pytest.raises(DecryptionError, match="Fund the payer for both fees") as raised:
+            await client.wait_for_plaintext(encrypted)
     assert raised.value.reason == "BAD_PLAINTEXT:UNFUNDED"
 
 
@@ -189,6 +207,10 @@ async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(
             await client.encrypt(SignedBundle(swap.bundle, swap.signatures[::-1]), ALICE)
         with pytest.raises(LocalError, match="payer: pass the account"):
             await client.send_and_wait(swap, encrypt=True)
+        with pytest.raises(LocalError, match=f"payer: .*{ALICE.address.hex()}"):
+            await client.send_and_wait(swap, encrypt=True, payer=BOB)
+        with pytest.raises(LocalError, match="payer: requires encrypt=True"):
+            await client.send_and_wait(swap, 0.1, payer=ALICE)
     assert server.node.submissions == 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import pytest
 import trio
@@ -17,8 +18,9 @@ from sequencer.ethereum.binding import MARKER_GAS
 from sequencer.ethereum.transaction import get_address
 from sequencer.sdk import Account, DecryptionError
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.errors import RejectedError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
+from sequencer.sdk.transport import Endpoint, Params
 from sequencer.types.outcome import Status
 from tests.integration.sdk.test_encryption import record_requests
 from tests.support.devnet import DevnetProcess, start_devnet
@@ -118,8 +120,67 @@ async def test_encrypted_calls_stay_off_the_wire_and_get_ordinary_outcomes_and_r
         await client.transact(pay("evm-a", token, 1), encrypt=True, payer=payer)
     async with trio.open_nursery() as nursery:
         for encrypt in (False, True, True, False):
-            nursery.start_soon(partial(client.transact, calls[0], encrypt=encrypt, payer=payer))
+            nursery.start_soon(partial(client.transact, calls[0], encrypt=encrypt, payer=payer if encrypt else None))
     assert await client.read("evm-a", token, "balanceOf(address)(uint256)", OWNER) == 95
+
+
+async def test_false_nonce_or_height_from_a_node_neither_spoils_nor_postpones_a_plaintext(
+    client: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    payer = Account((await client.client.get_dev_accounts())[0].seed)
+    transfer, call, false_nonce = Call("evm-a", OWNER, key=KEY, gas=21_000), Endpoint.call, "0x0"
+    proofs: list[Any] = []
+    stale: list[Any] = []
+
+    async def lie(self: Endpoint, method: str, parameters: Params, path: str = "") -> Any:
+        if method == "eth_getTransactionCount":
+            return false_nonce
+        result = await call(self, method, parameters, path)
+        if method == "seq_getAccount":
+            return result | {"height": result["height"] + 10**6}
+        if method == "seq_getProof":
+            proofs.append(result)
+            return stale.pop() if stale else result
+        return result
+
+    await client.transact(transfer)
+    monkeypatch.setattr(Endpoint, "call", lie)
+    await client.transact(transfer, encrypt=True, payer=payer)
+    stale.append(proofs[0])
+    await client.transact(transfer, encrypt=True, payer=payer)
+    false_nonce = hex(10**6)
+    with pytest.raises(LocalError, match="pending transactions"):
+        await client.transact(transfer, encrypt=True, payer=payer, seconds=0.1)
+
+
+async def test_encrypted_calls_that_cannot_be_admitted_are_not_sent(
+    client: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    payer = Account((await client.client.get_dev_accounts())[0].seed)
+    transfer, requests = Call("evm-a", OWNER, key=KEY, gas=30_000), record_requests(monkeypatch)
+    with pytest.raises(RejectedError, match="wei on evm-a but needs"):
+        await client.send_bundle([replace(transfer, key=b"\5" * 32)], encrypt=True, payer=payer)
+    with pytest.raises(RejectedError, match="wei on evm-a but needs"):
+        await client.transact(replace(transfer, value=10**30), encrypt=True, payer=payer)
+    with pytest.raises(LocalError, match="valid_until: 5 has passed"):
+        await client.send_bundle([transfer], valid_until=5, encrypt=True, payer=payer)
+    with pytest.raises(LocalError, match="payer: requires encrypt=True"):
+        await client.transact(transfer, payer=payer)
+    with pytest.raises(LocalError, match="payer: requires encrypt=True"):
+        await client.send_bundle([transfer], payer=payer)
+    assert not [method for method, _ in requests if "send" in method or "estimate" in method]
+
+
+async def test_plaintext_with_a_nonce_hides_its_sender_and_outlives_its_encrypted_bundle(
+    client: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    payer = Account((await client.client.get_dev_accounts())[0].seed)
+    transfer, nonce = Call("evm-a", bytes(20), key=KEY, gas=30_000), await client.get_nonce("evm-a", OWNER)
+    requests = record_requests(monkeypatch)
+    outcome = await client.send_bundle([replace(transfer, nonce=nonce), transfer], encrypt=True, payer=payer)
+    assert OWNER.hex() not in str(requests)
+    assert outcome.item is not None
+    assert outcome.item.valid_until > 2**40  # A node that holds the bundle back cannot make the plaintext expire.
 
 
 def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetProcess) -> None:
@@ -136,6 +197,7 @@ def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetPr
         "0x" + OWNER.hex(),
     )
     assert "needs --gas-limit" in devnet.run(*command).stderr
+    assert "SEQUENCE_GAP" in devnet.run(*command, "--nonce", "1000000", "--gas-limit", "30000").stderr
     result = devnet.run_json(*command, "--gas-limit", "30000", "--genesis", devnet.ready["genesis"])
     trace = devnet.call(devnet.ready["rpc"], "seq_getBundleReceipt", id=result["encrypted_id"])
     assert (result["status"], result["id"], result["fee"]) == ("committed", trace["plaintext_id"], trace["fee"])
