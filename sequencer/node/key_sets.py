@@ -13,8 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from coincurve import PrivateKey
-
+from sequencer.crypto.pvss import derive_public_key
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.ethereum.transaction import get_address
 from sequencer.keys import KeyType, read_key, write_key
@@ -53,7 +52,7 @@ class KeySet:
     @property
     def encryption_key(self) -> bytes:
         """The compressed public key."""
-        return PrivateKey(self.encryption).public_key.format()
+        return derive_public_key(self.encryption)
 
     def to_private_keys(self) -> PrivateKeys:
         return PrivateKeys(Ed25519Signer(self.consensus), self.l1, self.encryption)

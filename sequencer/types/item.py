@@ -73,6 +73,9 @@ _ITEM_OVERHEAD_BYTES = 1_024
 _OBJECT_BYTES = 112
 _INBOX_PREFIX = bytes((0x93, INBOX_KIND))
 _CLIENT_PREFIXES = (bytes((0x93, ItemKind.BUNDLE)), bytes((0x93, ItemKind.EVM_BUNDLE)))
+_NOT_A_CLIENT_ITEM = Rejection(
+    Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions"
+)
 
 
 class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value, tag_field="kind"):
@@ -308,7 +311,7 @@ def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Clie
     if len(item) > inbox.MAX_FORCED_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"must have at most {inbox.MAX_FORCED_ITEM_BYTES} bytes to be forced")
     if item[:2] not in _CLIENT_PREFIXES:
-        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions")
+        return _NOT_A_CLIENT_ITEM
     checked = check_item(item, rules, verifier)
     if isinstance(checked, EvmBundle) and checked.gas > inbox.MAX_FORCED_GAS:
         return Rejection(Reason.OVERSIZE, "item.transactions", f"must have at most {inbox.MAX_FORCED_GAS} gas in total")
@@ -321,7 +324,7 @@ def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Clie
 def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:
     """Run the stateless checks of a decrypted item, and check that it is bound to its encrypted bundle (H5)."""
     if item[:2] not in _CLIENT_PREFIXES:
-        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions")
+        return _NOT_A_CLIENT_ITEM
     checked = check_item(item, rules, verifier, compute_plaintext_marker(encrypted))
     if isinstance(checked, EvmBundle) and checked.gas > get_declared_gas(encrypted):
         return Rejection(Reason.OVERSIZE, "item.transactions", "must not have more gas than the encrypted bundle")

@@ -6,11 +6,11 @@ import enum
 from collections.abc import Sequence
 from typing import Annotated
 
-from coincurve import PrivateKey
 from msgspec import Meta
 
 from p2p.addresses import encode_peer_id
 from sequencer.codec import WireStruct, convert
+from sequencer.crypto.pvss import derive_public_key
 from sequencer.crypto.signatures import Signer, Verifier
 from sequencer.errors import DecodeError, LocalError
 from sequencer.ethereum.hashing import keccak
@@ -121,7 +121,7 @@ def make_registration(
         name,
         keys.signer.public_key,
         get_address(keys.l1_key),
-        PrivateKey(keys.decryption_key).public_key.format(),
+        derive_public_key(keys.decryption_key),
         [host.public_key for host in hosts],
         address,
         keys.signer.sign(messages[KeyRole.CONSENSUS]),
