@@ -18,9 +18,9 @@ from sequencer.codec import U64_MAX
 from sequencer.errors import DecodeError
 from sequencer.ethereum.hashing import keccak
 from sequencer.execution.vm.builtin.conditions import make_nonce_key
-from sequencer.types.bundle import MAX_CONDITIONS_PER_LEG, MAX_VALUE_BYTES, Condition, Equals, HeightWindow, TimeWindow
+from sequencer.types.bundle import MAX_CONDITIONS_PER_LEG, Condition, Equals, HeightWindow, TimeWindow
 from sequencer.types.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
-from sequencer.types.primitives import Address, StateValue
+from sequencer.types.primitives import MAX_VALUE_BYTES, Address, StateValue
 
 _MAX_SECONDS = U64_MAX // 1_000 - 1
 _UNSUPPORTED_ACCOUNT_FIELDS = ("code", "codeHash", "storageRoot")

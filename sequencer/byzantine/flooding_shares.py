@@ -5,8 +5,8 @@ from __future__ import annotations
 from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.host import MILLISECOND
 from sequencer.crypto.pvss import SHARE_BYTES
-from sequencer.types.encrypted_bundle import MAX_SHARES_PER_BLOCK
 from sequencer.types.peer_messages import DecryptionShares
+from sequencer.types.share_allocation import MAX_SHARES_PER_BLOCK
 
 INTERVAL_US = 400 * MILLISECOND
 MAX_BURST = 12

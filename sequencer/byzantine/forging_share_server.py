@@ -12,8 +12,8 @@ from sequencer.byzantine.behaviour import Behaviour
 from sequencer.byzantine.false_shares import falsify_shares
 from sequencer.byzantine.forging_server import HEIGHT_OFFSET
 from sequencer.types.effects import Effect, PersistBlock, Send
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.peer_messages import BlockShares, Hello, SyncResponse
+from sequencer.types.share_allocation import ValidatorShares
 
 
 class ForgingShareServer(Behaviour):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Typer
 
 from sequencer.cli.common import JsonFlag, NodeHome
 from sequencer.cli.output import print_result
+
+if TYPE_CHECKING:
+    from sequencer.node.config import NodeConfig
 
 app = Typer(help="Check, edit and document a node's config.toml.", rich_markup_mode=None)
 
@@ -21,6 +24,7 @@ def check(home: NodeHome, as_json: JsonFlag = False) -> None:
     from sequencer.node.home import get_role, read_config
 
     config, genesis = read_config(home)
+    _check_behaviours(config)
     result = {"valid": True, "name": config.name, "role": get_role(home), "chain_id": "0x" + genesis.chain_id.hex()}
     print_result(result, as_json)
 
@@ -38,7 +42,7 @@ def set_value(
     """
     from sequencer.node.home import change_setting
 
-    change_setting(home, setting, value)
+    change_setting(home, setting, value, _check_behaviours)
     print_result({setting: value}, as_json)
 
 
@@ -49,3 +53,11 @@ def reference() -> None:
     from sequencer.node.config_file import render_config
 
     print(render_config(NodeConfig("NAME")), end="")
+
+
+def _check_behaviours(config: NodeConfig) -> None:
+    """Reject unknown Byzantine behaviours. The node cannot, because it does not import the test tools."""
+    if config.devnet.behaviours:
+        from sequencer.node.byzantine import check_behaviours
+
+        check_behaviours(config.devnet)

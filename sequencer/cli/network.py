@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from typer import Exit, Option
 
@@ -246,7 +246,7 @@ def _run_node(
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
         from sequencer.node.home import read_home
-        from sequencer.node.node import NodeAddresses
+        from sequencer.node.node import NodeAddresses, NodeHooks
         from sequencer.node.process import preload, run_process
 
         node_home = read_home(home, read_passphrase(passphrase_file))
@@ -262,19 +262,20 @@ def _run_node(
         if addresses.observer_reason is not None:
             print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
 
-    hooks: dict[str, Any] = {}
+    config, hooks, on_input = node_home.config, NodeHooks(), None
     if is_supervised:
         from sequencer.devnet.faults.injector import FaultInjector
 
         injector = FaultInjector()
-        hooks.update(
-            make_network=injector.make_network,
-            sync_file=injector.sync_file,
-            get_time_ns=injector.get_time_ns,
-            on_input=injector.on_input,
+        hooks, on_input = NodeHooks(injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
+    if config.devnet.behaviours or config.executor.behaviour:
+        from sequencer.node.byzantine import add_behaviours
+
+        hooks = add_behaviours(hooks, node_home)
+    with _load_mutant(config.devnet.mutant, "devnet.mutant"):
+        status = run_process(
+            node_home, announce, is_stdin_watched=stop_when_stdin_closes, hooks=hooks, on_input=on_input
         )
-    with _load_mutant(node_home.config.devnet.mutant, "devnet.mutant"):
-        status = run_process(node_home, announce, is_stdin_watched=stop_when_stdin_closes, **hooks)
     raise Exit(status)
 
 

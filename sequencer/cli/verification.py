@@ -18,7 +18,6 @@ from sequencer.cli.common import CommandError, read_file
 from sequencer.cli.light import format_time, get_state_directory, list_evidence, open_archive
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, UnknownEpochError, VerificationError
-from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
     ForkError,
@@ -43,6 +42,7 @@ from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check
 from sequencer.light.receipts import get_transaction_hashes
 from sequencer.light.trust import is_development_network
 from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.types.assets import make_fee_balance_key, make_sequence_key
 from sequencer.types.attestation import RootAttestation, VerdictAttestation
 from sequencer.types.genesis import Genesis
 from sequencer.types.primitives import Digest, Epoch, RollupId

@@ -16,9 +16,9 @@ from sequencer.execution.vm.builtin.amm import make_reserve_key, swap
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.plugins import load_vm, report_plugin_errors
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
-from sequencer.types.bundle import StoredValue, validate_key
+from sequencer.types.bundle import validate_key
 from sequencer.types.genesis import ANVIL_VM, EVM_VM
-from sequencer.types.primitives import Address, StateValue
+from sequencer.types.primitives import Address, StateValue, StoredValue
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
 """Accounts for interactive use and the examples."""

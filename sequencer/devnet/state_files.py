@@ -13,9 +13,9 @@ import msgspec
 
 from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
-from sequencer.types.bundle import MAX_VALUE_BYTES, is_valid_key
+from sequencer.types.bundle import is_valid_key
 from sequencer.types.genesis import MAX_GENESIS_BYTES
-from sequencer.types.primitives import StateValue
+from sequencer.types.primitives import MAX_VALUE_BYTES, StateValue
 
 MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")

@@ -15,7 +15,6 @@ from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
-from sequencer.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.errors import LocalError
 from sequencer.light.trust import TrustedEpoch
 from sequencer.rpc.config import RpcConfig
@@ -177,11 +176,6 @@ class DevnetFaultsConfig:
     """Byzantine behaviours, such as "equivocating_leader", in the order in which they are applied."""
     accomplices: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
     """The names of the other Byzantine validators."""
-
-    def __post_init__(self) -> None:
-        for name in self.behaviours:
-            if name not in VALIDATOR_BEHAVIOURS:
-                raise ValueError(f"behaviours: expected any of {', '.join(VALIDATOR_BEHAVIOURS)}, got {name!r}")
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ import hashlib
 import json
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
@@ -144,9 +144,13 @@ def write_config(home: Path, config: NodeConfig) -> None:
     _replace_config(home, render_config(config, get_role(home)).encode())
 
 
-def change_setting(home: Path, setting: str, value: str) -> None:
-    """Atomically change one setting in `config.toml`, or raise `ConfigError` if the result is invalid."""
-    _replace_config(home, edit_config(_read_config_file(home), setting, value))
+def change_setting(
+    home: Path, setting: str, value: str, check: Callable[[NodeConfig], None] = lambda config: None
+) -> None:
+    """Atomically change one setting in `config.toml`, unless it is invalid (`ConfigError`) or `check` raises."""
+    text = edit_config(_read_config_file(home), setting, value)
+    check(_load_config(home, text)[0])
+    _replace_config(home, text)
 
 
 def _replace_config(home: Path, text: bytes) -> None:

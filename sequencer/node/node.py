@@ -31,12 +31,10 @@ from p2p.protocols import ChannelName
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.interop.faulty_executor import falsify_votes
 from sequencer.node.alarm_gate import gate_on_alarm
-from sequencer.node.byzantine import apply_behaviours
 from sequencer.node.client_services import check_client, run_client_services
 from sequencer.node.config_file import ConfigError
-from sequencer.node.driver import Driver, run_abandonable
+from sequencer.node.driver import Core, Driver, run_abandonable
 from sequencer.node.evm_backend import NodeEvmBackend
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.follower_server import FollowerServer
@@ -52,7 +50,7 @@ from sequencer.node.peer_directory import PeerDirectory
 from sequencer.node.publisher import Publisher
 from sequencer.node.router import MessageRouter
 from sequencer.node.rpc_backend import NodeBackend
-from sequencer.node.verdict_gossip import VerdictGossip
+from sequencer.node.verdict_gossip import VerdictGossip, VoteTransform
 from sequencer.plugins import load_node_vms
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -93,12 +91,26 @@ def make_libp2p_network(config: NetworkConfig) -> Network:
     return Libp2pNetwork(config)
 
 
+@dataclass(frozen=True, slots=True)
+class NodeHooks:
+    """The parts of a node that tests and devnets replace. The defaults are those of a production node."""
+
+    make_network: NetworkFactory = make_libp2p_network
+    sync_file: SyncFile = sync_data
+    get_time_ns: Callable[[], int] = time.time_ns
+    wrap_replica: Callable[[Replica, CollectorRegistry], Core] | None = None
+    """Returns the state machine to run in place of the replica. It may register metrics."""
+    transform_votes: VoteTransform | None = None
+    """Changes an executor's votes before they are gossiped."""
+
+
+PRODUCTION_HOOKS = NodeHooks()
+
+
 async def run_node(
     home: Home,
+    hooks: NodeHooks = PRODUCTION_HOOKS,
     *,
-    make_network: NetworkFactory = make_libp2p_network,
-    sync_file: SyncFile = sync_data,
-    get_time_ns: Callable[[], int] = time.time_ns,
     task_status: TaskStatus[NodeAddresses] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until cancelled. The task counts as started once all ports accept connections.
@@ -112,7 +124,9 @@ async def run_node(
     check_storage(home.path)
     check_client(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
-    store = await trio.to_thread.run_sync(partial(_open_store, home, sync_file, is_validator=home.keys.is_validator))
+    store = await trio.to_thread.run_sync(
+        partial(_open_store, home, hooks.sync_file, is_validator=home.keys.is_validator)
+    )
     with ExitStack() as stack:
         stack.callback(store.close)
         log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
@@ -125,8 +139,8 @@ async def run_node(
         try:
             replica = await _load_replica(home, store)
             network_config = make_network_config(home, replica.membership.validators)
-            network = make_network(replace(network_config, log_warning=log.warning))
-            await _run_services(home, rpc, store, replica, network, log, recorder, get_time_ns, task_status)
+            network = hooks.make_network(replace(network_config, log_warning=log.warning))
+            await _run_services(home, rpc, store, replica, network, log, recorder, hooks, task_status)
         except* (StoreError, InvariantViolation) as failures:
             log.error("stopped", reason=str(unwrap_exception_group(failures)))
             raise
@@ -159,14 +173,6 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
     return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
 
-def make_verdict_gossip(home: Home, network: Network) -> VerdictGossip:
-    """Create the gossip endpoint for executor votes. For a Byzantine devnet executor, it falsifies outgoing votes."""
-    identity = find_executor_identity(home)
-    if identity is None or not home.config.executor.behaviour:
-        return VerdictGossip(network)
-    return VerdictGossip(network, partial(falsify_votes, home.genesis.chain_id, identity))
-
-
 async def _load_replica(home: Home, store: NodeStore) -> Replica:
     """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
@@ -195,13 +201,13 @@ async def _run_services(
     network: Network,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
-    get_time_ns: Callable[[], int],
+    hooks: NodeHooks,
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
     genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
     gossip = GossipBatcher(network)
-    verdicts = make_verdict_gossip(home, network)
+    verdicts = VerdictGossip(network, hooks.transform_votes)
     directory = PeerDirectory(home)
     router = MessageRouter(
         network,
@@ -216,8 +222,10 @@ async def _run_services(
     )
     registry = CollectorRegistry()
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
-    core = apply_behaviours(replica, config.devnet, registry)
-    driver = Driver(core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce, get_time_ns)
+    core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
+    driver = Driver(
+        core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce, hooks.get_time_ns
+    )
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
     health = HealthMonitor(

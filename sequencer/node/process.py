@@ -8,7 +8,6 @@ from __future__ import annotations
 import gc
 import os
 import sys
-import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import import_module
@@ -19,9 +18,14 @@ from prometheus_client import disable_created_metrics
 
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.node.home import Home
-from sequencer.node.node import NetworkFactory, NodeAddresses, make_libp2p_network, run_node, unwrap_exception_group
+from sequencer.node.node import (
+    PRODUCTION_HOOKS,
+    NodeAddresses,
+    NodeHooks,
+    run_node,
+    unwrap_exception_group,
+)
 from sequencer.node.signals import list_stop_signals
-from sequencer.store.disk import SyncFile, sync_data
 
 GC_THRESHOLDS = (10_000, 10, 1_000)
 """Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
@@ -41,10 +45,8 @@ def run_process(
     announce: Callable[[NodeAddresses], None],
     *,
     is_stdin_watched: bool,
-    make_network: NetworkFactory = make_libp2p_network,
-    sync_file: SyncFile = sync_data,
-    get_time_ns: Callable[[], int] = time.time_ns,
-    on_input: Callable[[bytes], None] = lambda data: None,
+    hooks: NodeHooks = PRODUCTION_HOOKS,
+    on_input: Callable[[bytes], None] | None = None,
 ) -> int:
     """Run a node, call `announce` once it is listening, and return the exit status.
 
@@ -57,9 +59,9 @@ def run_process(
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
-    run = partial(run_node, home, make_network=make_network, sync_file=sync_file, get_time_ns=get_time_ns)
+    run = partial(run_node, home, hooks)
     try:
-        trio.run(_run, run, announce, on_input if is_stdin_watched else None)
+        trio.run(_run, run, announce, (on_input or (lambda data: None)) if is_stdin_watched else None)
     except* (StoreError, InvariantViolation) as failures:
         print(f"sequencer: {home.config.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True)
         return_code = 1

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from dataclasses import dataclass
 
-from sequencer.rpc.backend import BlockRecord
 from sequencer.types.commitment import CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.primitives import Height
@@ -12,6 +12,14 @@ from sequencer.types.primitives import Height
 MAX_BLOCKS = 32
 MAX_LEAVES = 32_768
 """Bounds the memory, because a block takes a few hundred bytes per Merkle leaf."""
+
+
+@dataclass(frozen=True, slots=True)
+class BlockRecord:
+    """An executed block, and the certificate of that exact height if the node has one."""
+
+    block: ExecutedBlock
+    certificate: CommitmentCertificate | None
 
 
 class RecentBlocks:

@@ -35,13 +35,8 @@ from sequencer.node.bundle_trace import add_in_memory_details, is_admitted, read
 from sequencer.node.driver import Driver, TooManyRequests
 from sequencer.node.health import HealthMonitor
 from sequencer.node.publisher import Publisher
-from sequencer.rpc.backend import (
-    BlockRecord,
-    HeightNotRetainedError,
-    NotExecutedError,
-    TransactionRecord,
-    UnavailableError,
-)
+from sequencer.node.recent_blocks import BlockRecord
+from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord, UnavailableError
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.rpc.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
 from sequencer.rpc.limits import RETRY_AFTER_MS

@@ -16,9 +16,9 @@ from sequencer.errors import PeerError
 from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.types.committee import Committee
 from sequencer.types.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
-from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, DecryptionShares, SyncResponse
 from sequencer.types.primitives import Height, Instant, TableBounds, ValidatorId, ValidatorIndex
+from sequencer.types.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 
 MAX_EARLY_MESSAGES = 64
 MAX_EARLY_BYTES = 256 << 10

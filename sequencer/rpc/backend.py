@@ -21,6 +21,7 @@ from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.vm.interface import LegFailure
 from sequencer.mempool.tables import DroppedTx
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.state.state_tree import StateTree
 from sequencer.types.claims import EpochClaims
@@ -30,7 +31,6 @@ from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.effects import SubmissionResult
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence
-from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, Rollup
 from sequencer.types.outcome import ItemResult
 from sequencer.types.primitives import Address, Digest, Epoch, Height, RollupId
@@ -76,14 +76,6 @@ class TransactionRecord:
         if self.result is None and self.dropped is None:
             return BundleStatus.PENDING
         return BundleTrace(self.item_id, result=self.result, dropped=self.dropped).status
-
-
-@dataclass(frozen=True, slots=True)
-class BlockRecord:
-    """An executed block, and the certificate of that exact height if the node has one."""
-
-    block: ExecutedBlock
-    certificate: CommitmentCertificate | None
 
 
 class RpcBackend(Protocol):

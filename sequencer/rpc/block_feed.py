@@ -20,7 +20,8 @@ from sequencer.codec import encode
 from sequencer.errors import DecodeError
 from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
-from sequencer.rpc.backend import BlockRecord, RpcBackend
+from sequencer.node.recent_blocks import BlockRecord
+from sequencer.rpc.backend import RpcBackend
 from sequencer.rpc.cpu_budget import as_subscription, run_metered, run_metered_thread, without_cpu_waits
 from sequencer.rpc.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
 from sequencer.types.data_proof import DataProof

@@ -37,7 +37,6 @@ from sequencer.api.results import (
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_rollup
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import DecodeError, LocalError, VerificationError
-from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.light import (
     EvidenceSummary,
     FileVerifier,
@@ -78,6 +77,7 @@ from sequencer.sdk.errors import (
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
 from sequencer.types.accusation import Offence, make_consensus_offence
+from sequencer.types.assets import make_fee_balance_key, make_sequence_key
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.bundle import MAX_CHANNEL, Bundle
 from sequencer.types.claims import ClaimProof

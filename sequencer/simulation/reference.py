@@ -17,12 +17,12 @@ from sequencer.types.attestation import ExecutorCertificate
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ListedEntry
 from sequencer.types.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.types.outcome import ItemResult, Rejection, Status
 from sequencer.types.primitives import Digest
+from sequencer.types.share_allocation import ValidatorShares
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.execution.commitment import compute_commitment

@@ -10,10 +10,9 @@ from __future__ import annotations
 from sequencer.codec import WireStruct, decode, encode
 from sequencer.errors import VerificationError
 from sequencer.state.tree_proof import TreeProof
-from sequencer.types.bundle import StateKey, StoredValue
 from sequencer.types.commitment import CertifiedChain
 from sequencer.types.leaves import ExecutionEntry, MerklePath
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.types.primitives import Digest, Height, RollupId, StateKey, StoredValue
 from sequencer.types.proofs import MAX_PROOF_FILE_BYTES, ProofFile
 
 STATE_PROOF_FORMAT = "ssq-state-1"

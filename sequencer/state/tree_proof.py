@@ -24,8 +24,7 @@ from sequencer.state.state_tree import (
     compute_bucket_digest,
     compute_key_path,
 )
-from sequencer.types.bundle import StateKey, StoredValue
-from sequencer.types.primitives import Digest, StateValue
+from sequencer.types.primitives import Digest, StateKey, StateValue, StoredValue
 
 
 class TreeLevel(WireStruct, frozen=True):

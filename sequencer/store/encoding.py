@@ -33,13 +33,14 @@ from sequencer.ethereum.block import EvmBlock
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock
 from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK, ValidatorShares
+from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
 from sequencer.types.executed import Decision, ExecutedBlock, NamespaceList
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, OutcomeLeaf
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from sequencer.types.primitives import Digest, RollupId
 from sequencer.types.recovery import FinalizedMark, RecordKind, VoteRecord
+from sequencer.types.share_allocation import ValidatorShares
 from sequencer.types.vote import Certificate
 
 MAX_FRAME_BODY_BYTES = 256 << 20

@@ -14,9 +14,9 @@ from msgspec import Meta
 from sequencer.codec import U64, WireStruct, encode
 from sequencer.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.types.batch import Batch
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_JUSTIFICATION_CERTIFICATES, MAX_LANE_ADVANCE
 from sequencer.types.primitives import Cut, Digest, Epoch, Height, Signature, Tip, View
+from sequencer.types.share_allocation import ValidatorShares
 from sequencer.types.vote import Certificate
 
 FLAG_OPTIMISTIC = 1

@@ -23,8 +23,18 @@ from sequencer.crypto.hashing import Tag
 from sequencer.crypto.signatures import SIGNATURE_BYTES
 from sequencer.errors import DecodeError
 from sequencer.types.leaves import LegIndex
-from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
+from sequencer.types.parameters import MAX_DECIDE_WITHIN, MAX_LEGS
+from sequencer.types.primitives import (
+    KEY_PATTERN,
+    MAX_VALUE_BYTES,
+    SYSTEM_NAMESPACE,
+    Address,
+    Digest,
+    Height,
+    RollupId,
+    StateKey,
+    StoredValue,
+)
 from sequencer.types.signing import compute_client_signing_bytes
 
 MAX_CONDITIONS_PER_LEG = 64
@@ -35,9 +45,7 @@ MAX_REFERENCES_PER_LEG = 32
 MAX_DEPS = 16
 MAX_ARGUMENTS_PER_OPERATION = 8
 MAX_CHANNEL = 15
-MAX_DECIDE_WITHIN = 256
 MAX_KEY_BYTES = 128
-MAX_VALUE_BYTES = 1_024
 MAX_GROWTH_PER_STEP = 320
 """The most that a built-in operation or nonce adds beyond its byte arguments. A message in an outbox comes closest."""
 
@@ -65,24 +73,20 @@ SEND = "send"
 """The operation that creates a cross-rollup message (A19)."""
 
 _LEG_TAG, _BUNDLE_TAG = bytes(Tag.LEG), bytes(Tag.BUNDLE)
-_KEY = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
 _NAME = re.compile(r"\A[a-z][a-z0-9_]{0,31}\Z")
 
-StateKey: TypeAlias = Annotated[str, Meta(pattern=_KEY.pattern)]
-StoredValue: TypeAlias = Annotated[int, Meta(ge=1)] | Annotated[bytes, Meta(min_length=1, max_length=MAX_VALUE_BYTES)]
-"""The value of a state key that is present."""
 Identifier: TypeAlias = Annotated[str, Meta(pattern=_NAME.pattern)]
 """The name of an operation or of one of its outputs."""
 
 
 def is_valid_key(value: object) -> bool:
     """Return whether `value` is a valid `StateKey`."""
-    return type(value) is str and _KEY.match(value) is not None
+    return type(value) is str and KEY_PATTERN.match(value) is not None
 
 
 def validate_key(value: object, path: str) -> str:
     """Return `value` if it is a valid `StateKey`, or raise `DecodeError` at `path`."""
-    if type(value) is not str or not _KEY.match(value):
+    if type(value) is not str or not KEY_PATTERN.match(value):
         raise DecodeError(path, "must be a key of 1..128 characters A-Z a-z 0-9 . _ : / -")
     return value
 

@@ -18,6 +18,7 @@ from msgspec import Meta
 from sequencer.codec import U64, U64_MAX, WireStruct
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.merkle import MAX_PATH_LENGTH, compute_root
+from sequencer.types.assets import sum_genesis_assets
 from sequencer.types.genesis import Genesis
 from sequencer.types.inbox import ETHER
 from sequencer.types.l1 import L1Address
@@ -171,7 +172,7 @@ def compute_claims_root(assets: tuple[AssetClaims, ...]) -> Digest:
 
 def compute_supplies(genesis: Genesis, ether_deposited: int) -> Counter[str]:
     """Return the total that the claims on each asset must have. With an L1, ether is listed even at zero (S6)."""
-    supplies = Counter(genesis.supplies)
+    supplies = Counter(sum_genesis_assets(genesis))
     if genesis.l1 is not None:
         supplies[ETHER] += ether_deposited
     return supplies

@@ -8,36 +8,22 @@ committees. The plaintext is bound to the encrypted bundle, so it is useless to 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated
 
-from msgspec import Meta, structs
+from msgspec import structs
 
-from sequencer.codec import WireStruct, encode
+from sequencer.codec import encode
 from sequencer.crypto import pvss
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.types.bundle import DECRYPT, Bundle, BundleHeader, Leg, Operation
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest
-from sequencer.types.share_allocation import MAX_SHARES, ShareAllocation
+from sequencer.types.share_allocation import MAX_SHARES_PER_BLOCK, ShareAllocation
 
 MAX_CIPHERTEXTS = 2
 """A client encrypts for the current and the next committee, because the epoch can end before the bundle is ordered."""
 MAX_ENCRYPTED_PER_BLOCK = 64
-MAX_SHARES_PER_BLOCK = 256
-"""Large committees admit fewer encrypted bundles per block, but always one (H6)."""
-MAX_BLOCK_SHARE_BYTES = pvss.SHARE_BYTES * max(MAX_SHARES, MAX_SHARES_PER_BLOCK)
-"""The size of all validators' decryption shares for one block."""
 MIN_PADDED_BYTES = 512
 
 _PADDING_START = b"\x80"
-
-
-class ValidatorShares(WireStruct, frozen=True):
-    """All decryption shares of one validator for one block (H7)."""
-
-    validator: Annotated[int, Meta(ge=0, lt=MAX_COMMITTEE_SIZE)]
-    shares: Annotated[bytes, Meta(max_length=MAX_BLOCK_SHARE_BYTES)]
-    """Ordered by the position of the ciphertext in the block, and then by the index of the share."""
 
 
 def get_block_capacity(allocation: ShareAllocation | None) -> int:

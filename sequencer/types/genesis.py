@@ -19,13 +19,27 @@ from sequencer.codec import U32_MAX, U64, WireStruct, check_size, convert, decod
 from sequencer.crypto.hashing import Tag, hash_tagged
 from sequencer.crypto.signatures import SCHEME, is_valid_public_key
 from sequencer.errors import DecodeError, LocalError, UnknownEpochError
-from sequencer.types.assets import sum_assets
 from sequencer.types.block import BlockHeader, make_genesis_header
-from sequencer.types.bundle import MAX_DECIDE_WITHIN, StateKey, StoredValue
 from sequencer.types.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
 from sequencer.types.l1 import L1Config
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES, Parameters
-from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, PublicKey, RollupId, ValidatorIndex
+from sequencer.types.parameters import (
+    BATCH_OVERHEAD_BYTES,
+    MAX_COMMITTEE_SIZE,
+    MAX_DECIDE_WITHIN,
+    MAX_LANES_MEMORY_BYTES,
+    Parameters,
+)
+from sequencer.types.primitives import (
+    SYSTEM_NAME,
+    Address,
+    Digest,
+    Epoch,
+    PublicKey,
+    RollupId,
+    StateKey,
+    StoredValue,
+    ValidatorIndex,
+)
 
 NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
 """Matches the names of validators, rollups and executors."""
@@ -256,10 +270,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """The block at height 0, which is final by definition."""
         return make_genesis_header(0, self.chain_id, self.time_ms, len(self.validators))
 
-    @cached_property
-    def supplies(self) -> Mapping[str, int]:
-        """The initial amount of each asset on all rollups together."""
-        return sum_assets(entry for rollup in self.rollups for entry in rollup.state)
+    def __hash__(self) -> int:
+        return hash(self.chain_id)
 
     @cached_property
     def item_rules(self) -> ItemRules:

@@ -18,6 +18,8 @@ MAX_ITEM_BYTES = 65_536
 MAX_BATCH_ITEMS = 4_096
 MAX_LEGS = 16
 """Limit on the legs of one bundle."""
+MAX_DECIDE_WITHIN = 256
+"""Limit on the heights for which a bundle may wait for its verdicts."""
 MAX_ITEM_GAS = 8_000_000
 """Limit on the sum of the gas limits of one Ethereum transaction or bundle (A34)."""
 MAX_COMMITTEE_SIZE = 128

@@ -21,13 +21,13 @@ from sequencer.errors import DecodeError
 from sequencer.types.batch import Batch
 from sequencer.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.types.epoch_change import EpochChange
 from sequencer.types.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
 from sequencer.types.inbox import SegmentVote
 from sequencer.types.l1 import L1Vote
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 from sequencer.types.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer.types.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 from sequencer.types.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
 from sequencer.types.vote import Certificate, Vote
 

@@ -5,6 +5,7 @@ A lane is one validator's hash chain of batches.
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta
@@ -43,6 +44,11 @@ ChannelKey: TypeAlias = tuple[bytes, int]
 Nonce: TypeAlias = tuple[ChannelKey, int]
 """A channel and a sequence number. Only one item can consume it (A6)."""
 
+MAX_VALUE_BYTES = 1_024
+KEY_PATTERN = re.compile(r"\A[A-Za-z0-9._:/-]{1,128}\Z")
+StateKey: TypeAlias = Annotated[str, Meta(pattern=KEY_PATTERN.pattern)]
+StoredValue: TypeAlias = Annotated[int, Meta(ge=1)] | Annotated[bytes, Meta(min_length=1, max_length=MAX_VALUE_BYTES)]
+"""The value of a state key that is present."""
 StateValue: TypeAlias = int | bytes
 """A positive 64-bit amount or 1..1024 bytes. Writing zero or empty bytes deletes the key."""
 

@@ -19,13 +19,12 @@ from sequencer.codec import MAX_ARRAY_LENGTH, U64, WireStruct, check_size, decod
 from sequencer.crypto.merkle import compute_root
 from sequencer.errors import DecodeError
 from sequencer.types.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
-from sequencer.types.bundle import MAX_DECIDE_WITHIN
 from sequencer.types.commitment import CertifiedChain
 from sequencer.types.cross_rollup import CrossRollupMessage
 from sequencer.types.item import INVALID_ITEM_KIND, ItemKind
 from sequencer.types.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.parameters import MAX_LEGS
+from sequencer.types.parameters import MAX_DECIDE_WITHIN, MAX_LEGS
 from sequencer.types.primitives import Digest, Height, RollupId
 from sequencer.types.signing import decode_signers, encode_signers
 

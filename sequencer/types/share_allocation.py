@@ -12,13 +12,29 @@ from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
 from itertools import accumulate, pairwise
+from typing import Annotated
 
-from sequencer.crypto.pvss import Recipients, is_valid_point
+from msgspec import Meta
+
+from sequencer.codec import WireStruct
+from sequencer.crypto.pvss import SHARE_BYTES, Recipients, is_valid_point
 from sequencer.types.committee import Committee
 from sequencer.types.parameters import MAX_COMMITTEE_SIZE
 
 MAX_SHARES = 7 * MAX_COMMITTEE_SIZE // 3
 """The rounding succeeds at a scale of at most 2n, and adds at most a third of a share per validator."""
+MAX_SHARES_PER_BLOCK = 256
+"""Large committees admit fewer encrypted bundles per block, but always one (H6)."""
+MAX_BLOCK_SHARE_BYTES = SHARE_BYTES * max(MAX_SHARES, MAX_SHARES_PER_BLOCK)
+"""The size of all validators' decryption shares for one block."""
+
+
+class ValidatorShares(WireStruct, frozen=True):
+    """All decryption shares of one validator for one block (H7)."""
+
+    validator: Annotated[int, Meta(ge=0, lt=MAX_COMMITTEE_SIZE)]
+    shares: Annotated[bytes, Meta(max_length=MAX_BLOCK_SHARE_BYTES)]
+    """Ordered by the position of the ciphertext in the block, and then by the index of the share."""
 
 
 @dataclass(frozen=True, slots=True)

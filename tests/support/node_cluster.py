@@ -19,11 +19,12 @@ from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.vm.builtin.transfer import make_balance_key
 from sequencer.light import VerifiedReceipt
+from sequencer.node.byzantine import add_behaviours
 from sequencer.node.config import NodeConfig, P2pConfig
 from sequencer.node.config_file import override
 from sequencer.node.home import Home, NodeKeys, read_home, write_home
 from sequencer.node.logs import EVENT_LOG_FILE
-from sequencer.node.node import NetworkFactory, NodeAddresses, run_node, unwrap_exception_group
+from sequencer.node.node import NetworkFactory, NodeAddresses, NodeHooks, run_node, unwrap_exception_group
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.store.disk import SyncFile, sync_data
@@ -116,7 +117,8 @@ class NodeCluster:
     ) -> None:
         try:
             with node.scope:
-                await run_node(node.home, make_network=self._make_network, sync_file=sync_file, task_status=task_status)
+                hooks = add_behaviours(NodeHooks(self._make_network, sync_file), node.home)
+                await run_node(node.home, hooks, task_status=task_status)
         except* (StoreError, InvariantViolation) as failures:
             node.failure = unwrap_exception_group(failures)  # any other error ends the test
         finally:

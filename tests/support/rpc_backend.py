@@ -19,13 +19,9 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
 from sequencer.execution.vm.interface import LegFailure
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.node.rpc_backend import describe_rollups
-from sequencer.rpc.backend import (
-    BlockRecord,
-    HeightNotRetainedError,
-    NotExecutedError,
-    TransactionRecord,
-)
+from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord
 from sequencer.rpc.bundle_trace import BundleTrace
 from sequencer.state.state_tree import StateTree
 from sequencer.types.block import BlockHeader

@@ -15,13 +15,13 @@ from sequencer.state.state_tree import StateTree
 from sequencer.types.attestation import VerdictAttestation
 from sequencer.types.block import compute_flags
 from sequencer.types.bundle import Bundle
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.executed import Decision, ExecutedBlock
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle, check_item
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.types.share_allocation import ValidatorShares
 
 BLOCK_INTERVAL_MS = 1_000
 WORK_PER_STEP = 4

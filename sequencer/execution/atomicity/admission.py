@@ -18,6 +18,7 @@ from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging import deliveries
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
+from sequencer.types.assets import make_fee_balance_key
 from sequencer.types.bundle import Bundle
 from sequencer.types.cross_rollup import MessageDelivery
 from sequencer.types.inbox import FORCED_ONLY_HEIGHT
@@ -91,7 +92,7 @@ class AdmissionChecks:
             return CONTENDED
         if any(each.access is None and not each.is_external for each in item.participants.values()):
             return CONTENDED
-        balance = self._system.get_amount(system_state.make_fee_balance_key(bundle.payer))
+        balance = self._system.get_amount(make_fee_balance_key(bundle.payer))
         return DEPOSIT_UNFUNDED if balance < max_fee + compute_deposit(item, self._config) else None
 
     def find_failed_dep(self, bundle: Bundle) -> Digest | None:

@@ -7,7 +7,7 @@ from typing import Any
 
 from sequencer.codec import decode
 from sequencer.errors import DecodeError
-from sequencer.execution.atomicity.system_state import BURNED_KEY, STATE_BYTES_KEY, make_fee_balance_key
+from sequencer.execution.atomicity.system_state import BURNED_KEY, STATE_BYTES_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.registry import register
@@ -25,6 +25,7 @@ from sequencer.execution.vm.builtin.context import (
 from sequencer.execution.vm.interface import BlockContext
 from sequencer.state.journal import Journal
 from sequencer.types.accusation import Accusation, Offence
+from sequencer.types.assets import make_fee_balance_key
 from sequencer.types.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
 from sequencer.types.outcome import Reason, Rejection
 from sequencer.types.staking import Registration

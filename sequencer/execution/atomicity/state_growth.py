@@ -7,9 +7,10 @@ embedded rollups, and the system's fee balances, sequence numbers and delivered 
 from __future__ import annotations
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
-from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY, make_fee_balance_key
+from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
 from sequencer.execution.vm.plugin import compute_max_growth
 from sequencer.state.journal import Journal
+from sequencer.types.assets import make_fee_balance_key
 from sequencer.types.bundle import Bundle
 from sequencer.types.outcome import Status
 from sequencer.types.parameters import Parameters

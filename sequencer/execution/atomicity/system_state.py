@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from sequencer.state.journal import Journal, measure_entry
+from sequencer.types.assets import make_fee_balance_key, make_sequence_key
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
 from sequencer.types.genesis import Genesis
@@ -30,16 +31,6 @@ from sequencer.types.primitives import Address, Height, RollupId, StateValue
 BURNED_KEY = "burned"
 HELD_KEY = "held"
 STATE_BYTES_KEY = "state_bytes"
-
-
-def make_sequence_key(payer: Address, channel: int) -> str:
-    """Return the key of a channel's next sequence number."""
-    return f"sequence/{payer.hex()}/{channel}"
-
-
-def make_fee_balance_key(payer: Address) -> str:
-    """Return the key of the balance from which a payer's fees are taken."""
-    return f"deposit/{payer.hex()}"
 
 
 def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:

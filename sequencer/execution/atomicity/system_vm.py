@@ -7,7 +7,6 @@ first and then decides it at its position, like any other bundle that has nothin
 from __future__ import annotations
 
 from sequencer.execution.atomicity.stake_operations import make_stake_operations
-from sequencer.execution.atomicity.system_state import make_fee_balance_key
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.execution.vm.builtin.context import (
     LegContext,
@@ -20,6 +19,7 @@ from sequencer.execution.vm.builtin.context import (
 from sequencer.execution.vm.builtin.interpreter import BuiltinVM
 from sequencer.execution.vm.builtin.withdrawal import parse_payee
 from sequencer.state.journal import Journal
+from sequencer.types.assets import make_fee_balance_key
 from sequencer.types.bundle import PAY, SET_EXIT
 from sequencer.types.claims import EXIT_PREFIX
 

@@ -18,12 +18,12 @@ from sequencer.state.journal import Journal
 from sequencer.types import fees
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle
-from sequencer.types.encrypted_bundle import ValidatorShares, compute_label, get_block_capacity, get_declared_gas, unpad
+from sequencer.types.encrypted_bundle import compute_label, get_block_capacity, get_declared_gas, unpad
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import ClientItem, check_plaintext
 from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.types.primitives import ValidatorIndex
-from sequencer.types.share_allocation import ShareAllocation
+from sequencer.types.share_allocation import ShareAllocation, ValidatorShares
 
 WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS", pays_full_fee=True)
 BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT", pays_full_fee=True)

@@ -59,7 +59,6 @@ from sequencer.types.bundle import Bundle
 from sequencer.types.claims import EpochClaims, compute_claims_root
 from sequencer.types.commitment import is_checkpoint_block
 from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.inbox import ETHER_DEPOSITED_KEY
@@ -68,6 +67,7 @@ from sequencer.types.l1 import BridgeState
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import Rejection
 from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
+from sequencer.types.share_allocation import ValidatorShares
 
 MAX_DRY_RUN_BACKLOG = 2_048
 """The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""

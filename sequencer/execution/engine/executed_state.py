@@ -27,6 +27,7 @@ from sequencer.execution.vm.interface import BlockContext, LegFailure
 from sequencer.state.journal import Journal
 from sequencer.state.state_tree import StateTree
 from sequencer.types import fees
+from sequencer.types.assets import make_fee_balance_key, make_sequence_key
 from sequencer.types.block import BlockHeader
 from sequencer.types.bundle import Bundle, BundleHeader
 from sequencer.types.commitment import Commitment
@@ -168,11 +169,11 @@ class ExecutedState:
         if len(payer) == EVM_ACCOUNT_BYTES:
             rollup, address = split_evm_account(payer)
             return read_account(self._latest.states[rollup], address).nonce
-        return self._get_system_amount(system_state.make_sequence_key(payer, channel))
+        return self._get_system_amount(make_sequence_key(payer, channel))
 
     def get_fee_balance(self, payer: Address) -> int:
         """Return the amount that the payer has available for fees."""
-        return self._get_system_amount(system_state.make_fee_balance_key(payer))
+        return self._get_system_amount(make_fee_balance_key(payer))
 
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
@@ -234,11 +235,11 @@ class ExecutedState:
 
     def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
         """Prove a channel's next sequence number. An absent key means 0."""
-        return self.prove_state(height, SYSTEM_NAMESPACE, system_state.make_sequence_key(payer, channel))
+        return self.prove_state(height, SYSTEM_NAMESPACE, make_sequence_key(payer, channel))
 
     def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
         """Prove a payer's fee balance. An absent key means 0."""
-        return self.prove_state(height, SYSTEM_NAMESPACE, system_state.make_fee_balance_key(payer))
+        return self.prove_state(height, SYSTEM_NAMESPACE, make_fee_balance_key(payer))
 
     def get_system_value(self, key: str) -> StateValue | None:
         """Return a key's latest value in the system state."""

@@ -36,12 +36,11 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.state.state_tree import StateTree, build_tree
 from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import StateKey, StoredValue
 from sequencer.types.commitment import Commitment
 from sequencer.types.genesis import Genesis, RollupKind
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.types.primitives import Digest, Height, RollupId, StateKey, StoredValue
 
 SNAPSHOT_FORMAT = "ssq-snapshot-2"
 MAX_NAMESPACES = 257

@@ -23,11 +23,11 @@ from sequencer.execution.atomicity.pending_record import read_pending_leaf
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
 from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
 from sequencer.state.state_tree import StateEntry, compute_ordered_root
-from sequencer.types.bundle import MAX_KEY_BYTES, MAX_VALUE_BYTES
+from sequencer.types.bundle import MAX_KEY_BYTES
 from sequencer.types.commitment import Commitment
 from sequencer.types.leaves import ExecutionEntry
 from sequencer.types.outcome import MAX_REASON_BYTES
-from sequencer.types.primitives import Digest
+from sequencer.types.primitives import MAX_VALUE_BYTES, Digest
 
 MAX_COMMITMENT_BYTES = 1_024
 MAX_OUTCOME_BYTES = MAX_REASON_BYTES + MAX_SCALAR_BYTES

@@ -25,11 +25,11 @@ from sequencer.execution.vm.builtin.interpreter import BuiltinVM
 from sequencer.execution.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.state.state_tree import StateTree
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
-from sequencer.types.bundle import MAX_VALUE_BYTES, Bundle
+from sequencer.types.bundle import Bundle
 from sequencer.types.client_bundle import decode_block_outputs, encode_block_outputs
 from sequencer.types.execution_api import BlockResult, ExecuteBlock, InvalidTransaction
 from sequencer.types.genesis import Genesis, Rollup
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.types.primitives import MAX_VALUE_BYTES, Digest, RollupId
 from sequencer.types.proofs import encode_certificate_file
 
 HEAD_KEY = "blocks"

@@ -27,7 +27,6 @@ from sequencer.state.state_tree import StateTree, Writes
 from sequencer.types.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, sum_assets
 from sequencer.types.bundle import (
     MAX_ACCESS_KEYS_PER_LEG,
-    MAX_VALUE_BYTES,
     SEND,
     AccessMode,
     Bundle,
@@ -37,7 +36,7 @@ from sequencer.types.bundle import (
     validate_name,
 )
 from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.types.primitives import MAX_VALUE_BYTES, Digest, RollupId
 
 VM_ERROR = "VM_ERROR"
 EXTRA_GROWTH_PER_OPERATION = 2_048

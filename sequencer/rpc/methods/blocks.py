@@ -17,7 +17,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import BlockParams, BlocksParams
 from sequencer.api.transactions import get_rollup_name
 from sequencer.codec import encode
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.dispatch import CallContext
 from sequencer.types.commitment import Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock

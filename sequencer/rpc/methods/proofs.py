@@ -23,18 +23,18 @@ from sequencer.execution.proofs import (
     build_message_proof,
     build_state_proof_file,
 )
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.dispatch import CallContext
 from sequencer.rpc.methods.blocks import BLOCKS_PER_READ, raise_not_found
 from sequencer.rpc.methods.claims import prove_solvency
 from sequencer.state.state_proof import KeyProof
 from sequencer.types.attestation import ExecutorCertificate, VerdictAttestation
-from sequencer.types.bundle import MAX_DECIDE_WITHIN
 from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.item import ItemKind, decode_certificate_item
 from sequencer.types.leaves import get_envelope_kind
 from sequencer.types.outcome import Status
+from sequencer.types.parameters import MAX_DECIDE_WITHIN
 from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.types.proofs import encode_certificate_file
 

@@ -18,12 +18,12 @@ from sequencer.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.types.block import FinalizedBlock
 from sequencer.types.effects import Effect, PublishItems, StoreExecution
-from sequencer.types.encrypted_bundle import ValidatorShares, compute_label, get_declared_gas
+from sequencer.types.encrypted_bundle import compute_label, get_declared_gas
 from sequencer.types.executed import ExecutedBlock
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.peer_messages import DecryptionShares, PeerMessage
 from sequencer.types.primitives import Digest, Epoch, Height
-from sequencer.types.share_allocation import ShareAllocation, allocate_shares
+from sequencer.types.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
 from sequencer.types.vote import VoteKind
 
 MAX_WAIT_SECONDS = 8

@@ -18,7 +18,7 @@ from sequencer.cli.main import main
 from sequencer.crypto.signatures import Ed25519Signer
 from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.server import serve_rpc
 from sequencer.types.commitment import CommitmentCertificate

@@ -31,10 +31,11 @@ import sys
 from pathlib import Path
 from p2p.memory import MemoryHub
 from sequencer.node.home import read_home
+from sequencer.node.node import NodeHooks
 from sequencer.node.process import run_process
 home, hub = read_home(Path(sys.argv[1])), MemoryHub()
 announce = lambda addresses: print(addresses.rpc, flush=True)
-sys.exit(run_process(home, announce, is_stdin_watched=True, make_network=hub.create))
+sys.exit(run_process(home, announce, is_stdin_watched=True, hooks=NodeHooks(hub.create)))
 """
 """Runs a node on the in-memory network, which avoids the slow import of libp2p."""
 

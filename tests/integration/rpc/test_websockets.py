@@ -14,7 +14,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.stream import MAX_REQUEST_BYTES, BlockMessage, SubmitCode, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import WebSocket
 from sequencer.codec import decode, encode
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.limits import RpcLimits
 from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError

@@ -16,7 +16,8 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.results import StatusResponse
 from sequencer.errors import LocalError, VerificationError
 from sequencer.light import EvidenceSummary
-from sequencer.rpc.backend import BlockRecord, UnavailableError
+from sequencer.node.recent_blocks import BlockRecord
+from sequencer.rpc.backend import UnavailableError
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError

@@ -12,7 +12,7 @@ import trio
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError, VerificationError
 from sequencer.light import LightClient
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.rpc.config import RpcConfig
 from sequencer.rpc.server import serve_rpc

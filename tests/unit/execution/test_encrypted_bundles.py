@@ -12,16 +12,15 @@ from sequencer.crypto import pvss
 from sequencer.crypto.signatures import verify_ed25519
 from sequencer.errors import LocalError
 from sequencer.execution.atomicity import system_state
-from sequencer.execution.atomicity.system_state import make_fee_balance_key, make_sequence_key
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
 from sequencer.light.receipts import verify_receipt
 from sequencer.types import fees
+from sequencer.types.assets import make_fee_balance_key, make_sequence_key
 from sequencer.types.bundle import DECRYPT, PAY, Bundle, BundleHeader, HeightWindow, Operation
 from sequencer.types.encrypted_bundle import (
     MAX_ENCRYPTED_PER_BLOCK,
-    ValidatorShares,
     compute_label,
     compute_plaintext_marker,
     make_encrypted_bundle,
@@ -34,6 +33,7 @@ from sequencer.types.item import check_forced_item
 from sequencer.types.outcome import Reason, Rejection, Status
 from sequencer.types.parameters import MAX_ITEM_GAS
 from sequencer.types.primitives import SYSTEM_NAMESPACE
+from sequencer.types.share_allocation import ValidatorShares
 from tests.support import evm
 from tests.support.encryption import SEED, DecryptingHarness, add_encryption_keys, get_decryption_key
 from tests.support.execution import (

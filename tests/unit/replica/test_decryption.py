@@ -14,14 +14,14 @@ from sequencer.crypto.pvss import Ciphertext
 from sequencer.replica.share_exchange import MAX_EARLY_BYTES, MAX_EARLY_MESSAGES, ShareExchange
 from sequencer.types import effects as out
 from sequencer.types import events
-from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES, ValidatorShares, make_encrypted_bundle
+from sequencer.types.encrypted_bundle import make_encrypted_bundle
 from sequencer.types.genesis import Genesis
 from sequencer.types.item import SignedBundle
 from sequencer.types.outcome import ItemResult, Status
 from sequencer.types.peer_messages import BlockShares, DecryptionShares, PeerMessage, SyncRequest, SyncResponse
 from sequencer.types.private_keys import PrivateKeys
 from sequencer.types.recovery import RecordKind
-from sequencer.types.share_allocation import allocate_shares
+from sequencer.types.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares, allocate_shares
 from sequencer.types.vote import Certificate, Vote, VoteKind
 from tests.support.committee import PARAMETERS, TOKEN_SCHEME, at, make_genesis, make_signer
 from tests.support.encryption import SEED, add_encryption_keys, get_decryption_key

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.light import LightClient
-from sequencer.rpc.backend import BlockRecord
+from sequencer.node.recent_blocks import BlockRecord
 from sequencer.rpc.block_feed import make_block_message
 from sequencer.sdk.finality import FinalityVerifier
 from sequencer.types.attestation import (

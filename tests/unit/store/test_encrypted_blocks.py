@@ -14,8 +14,8 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.store.node_store import FORMAT_FILE
 from sequencer.types.batch import decode_payload
 from sequencer.types.effects import PersistBlock, StoreExecution
-from sequencer.types.encrypted_bundle import ValidatorShares
 from sequencer.types.outcome import ItemResult, Status
+from sequencer.types.share_allocation import ValidatorShares
 from tests.support import evm
 from tests.support.encryption import DecryptingHarness, add_encryption_keys
 from tests.support.execution import ALICE, ALPHA, BOB, make_leg, transfer

@@ -7,7 +7,6 @@ import pytest
 from sequencer.codec import encode
 from sequencer.errors import DecodeError
 from sequencer.types.block import FinalizedBlock
-from sequencer.types.encrypted_bundle import MAX_BLOCK_SHARE_BYTES
 from sequencer.types.epoch_change import EpochChange, L1Certificate
 from sequencer.types.inbox import SegmentVote
 from sequencer.types.l1 import BridgeState, L1Vote
@@ -39,6 +38,7 @@ from sequencer.types.peer_messages import (
     get_channel,
     peek_message_type,
 )
+from sequencer.types.share_allocation import MAX_BLOCK_SHARE_BYTES
 from sequencer.types.vote import VoteKind
 from tests.support.committee import SigningCommittee, name_digest, set_tip, tip
 from tests.support.errors import raises

@@ -10,7 +10,14 @@ from sequencer.codec import U64_MAX
 from sequencer.errors import LocalError
 from sequencer.ethereum.state import read_account
 from sequencer.execution.vm.builtin.context import MAX_ASSET_LENGTH
-from sequencer.types.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, WITHDRAWN_PREFIX, sum_assets
+from sequencer.types.assets import (
+    BALANCE_PREFIX,
+    OUTBOX_PREFIX,
+    POOL_PREFIX,
+    WITHDRAWN_PREFIX,
+    sum_assets,
+    sum_genesis_assets,
+)
 from sequencer.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer.types.inbox import ETHER
 
@@ -35,7 +42,7 @@ def verify_genesis_assets(genesis: Genesis) -> None:
         if genesis.l1 is not None and _holds_ether(rollup):
             remedy = "every unit must be backed by the contract, so fund accounts by deposits"
             raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
-    for asset, total in sorted(genesis.supplies.items()):
+    for asset, total in sorted(sum_genesis_assets(genesis).items()):
         if len(asset) > MAX_ASSET_LENGTH:
             raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")
         if total > U64_MAX:
