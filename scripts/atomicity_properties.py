@@ -2,8 +2,9 @@
 
     uv run python scripts/atomicity_properties.py [--cases N] [--start SEED] [--workers N] [--json]
 
-Each seed generates one case (see `sequencer.simulation.external`), which is checked after every block. The exit status
-is 1 if an invariant is violated, or if a run of at least 5,000 cases exercises a required event 100 times or fewer.
+Each seed generates one case (see `sequencer.testing.simulation.log_fuzzer`), which is checked after every block. The
+exit status is 1 if an invariant is violated, or if a run of at least 5,000 cases exercises a required event 100 times
+or fewer.
 """
 
 from __future__ import annotations
@@ -14,8 +15,8 @@ import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
-from sequencer.simulation.external.case import run_case
-from sequencer.simulation.external.checks import InvariantError
+from sequencer.testing.simulation.log_fuzzer.case import run_case
+from sequencer.testing.simulation.log_fuzzer.checks import InvariantError
 
 FULL_RUN_CASES = 5_000
 RARE_COUNT = 100

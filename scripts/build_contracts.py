@@ -1,4 +1,4 @@
-"""Compile sequencer/contracts/src into sequencer/contracts/artifacts with the solc that package.json pins.
+"""Compile sequencer/api/contracts/src into sequencer/api/contracts/artifacts with the solc that package.json pins.
 
 Run `npm install` first. The bytecode has no metadata, so it depends on neither comments nor paths.
 """
@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-SOURCES, ARTIFACTS = ROOT / "sequencer/contracts/src", ROOT / "sequencer/contracts/artifacts"
+SOURCES, ARTIFACTS = ROOT / "sequencer/api/contracts/src", ROOT / "sequencer/api/contracts/artifacts"
 SETTINGS = {
     "evmVersion": "cancun",
     "optimizer": {"enabled": True, "runs": 200},

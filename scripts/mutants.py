@@ -22,12 +22,12 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
-from sequencer.conformance.mutation import find_failing_case, run_controls, select_cases
-from sequencer.conformance.vectors import Json, VectorFile, read_vectors
-from sequencer.simulation.mutants import catalogue
-from sequencer.simulation.mutants.catalogue import GROUPS, MUTANTS
-from sequencer.simulation.mutants.edits import format_diff
-from sequencer.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
+from sequencer.testing.conformance.mutation import find_failing_case, run_controls, select_cases
+from sequencer.testing.conformance.vectors import Json, VectorFile, read_vectors
+from sequencer.testing.simulation.mutants import catalogue
+from sequencer.testing.simulation.mutants.catalogue import GROUPS, MUTANTS
+from sequencer.testing.simulation.mutants.edits import format_diff
+from sequencer.testing.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
 
 TARGET_RULES = tuple("GPVCFTOERA")
 """The first letters of the rules of voting, ordering and execution."""

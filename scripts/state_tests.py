@@ -21,24 +21,24 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from sequencer.ethereum import rlp
-from sequencer.ethereum import state as layout
-from sequencer.ethereum.block import Log
-from sequencer.ethereum.hashing import keccak
-from sequencer.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
-from sequencer.ethereum.trie import compute_trie_root
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.staking.unbonding import StakingRules
-from sequencer.execution.vm.evm.execution import Environment, run_to_end
-from sequencer.execution.vm.evm.pyevm.interpreter import execute_transaction
-from sequencer.execution.vm.evm.vm import EvmVM
-from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree, build_tree
-from sequencer.types.evm_bundle import EvmBundle, EvmTerms
-from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
-from sequencer.types.parameters import Parameters
+from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
+from sequencer.protocol.ethereum.trie import compute_trie_root
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.vm.evm.execution import Environment, run_to_end
+from sequencer.vm.evm.pyevm.interpreter import execute_transaction
+from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.interface import BlockContext
 
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)

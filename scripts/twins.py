@@ -2,9 +2,9 @@
 
     uv run python scripts/twins.py [--sample N] [--views N] [--workers N] [--json]
 
-A scenario fixes the leader and the network partition of each view (see `sequencer.simulation.twins`). Small scenario
-spaces are enumerated and larger ones are sampled. The exit status is 1 if an invariant is violated with tolerated
-Byzantine power, or if the control with two Byzantine validators in four never violates agreement (I1).
+A scenario fixes the leader and the network partition of each view (see `sequencer.testing.simulation.twins`). Small
+scenario spaces are enumerated and larger ones are sampled. The exit status is 1 if an invariant is violated with
+tolerated Byzantine power, or if the control with two Byzantine validators in four never violates agreement (I1).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass
 from itertools import repeat
 
-from sequencer.simulation.twins import (
+from sequencer.testing.simulation.twins import (
     FIRST_TWIN,
     SECOND_TWIN,
     ScenarioSpace,

@@ -10,8 +10,8 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from sequencer import keys
-from sequencer.devnet.anvil import Anvil, run_l1_anvil
+from sequencer.api import keys
+from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
 
 

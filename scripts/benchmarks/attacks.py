@@ -25,9 +25,9 @@ from scripts.benchmarks.contention import DECIDE_WITHIN, UNSET_KEY, count_decisi
 from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key
 from scripts.benchmarks.workload import ACCOUNTS, HOT_ACCOUNT, Item, WorkloadOptions, compute_ceiling_pct, draw_blocks
 from sequencer.execution.atomicity import coordinator
-from sequencer.types.bundle import AccessMode, AtLeast, Leg, Operation
-from sequencer.types.item import SignedBundle
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import Digest, RollupId
 
 CHAIN_LENGTH = 10
 ATTACKERS = range(ACCOUNTS + 1, ACCOUNTS + 1 + CHAIN_LENGTH)

@@ -17,16 +17,16 @@ from time import thread_time
 from typing import TypeVar
 
 from scripts.benchmarks.coordinator_throughput import GENESIS
-from sequencer.codec import decode, encode
 from sequencer.execution.engine.block_run import CLAIMS_PER_WORK
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.engine import make_genesis_states
 from sequencer.node.process import GC_THRESHOLDS
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.results.claims import EXIT_PREFIX, EpochClaims
+from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
-from sequencer.state.solvency_proof import iterate_payable
-from sequencer.types.claims import EXIT_PREFIX, EpochClaims
-from sequencer.types.genesis import Rollup, RollupKind
-from sequencer.types.primitives import SYSTEM_NAMESPACE
 
 _T = TypeVar("_T")
 

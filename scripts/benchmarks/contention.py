@@ -21,10 +21,10 @@ from random import Random
 from scripts.benchmarks.baselines import BASELINES, Tally, run_design
 from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key
 from scripts.benchmarks.workload import ACCOUNTS, Item, WorkloadOptions, compute_ceiling_pct, draw_blocks
-from sequencer.types.bundle import AccessMode, AtLeast, Leg, Operation
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Digest
+from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest
 
 DECIDE_WITHIN = 8
 """The number of blocks after which an undecided bundle times out."""

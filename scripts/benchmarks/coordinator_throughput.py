@@ -24,31 +24,31 @@ from statistics import median
 from typing import Any
 
 from scripts.benchmarks.harness import execute, make_child
-from sequencer.codec import encode
-from sequencer.crypto.signatures import SCHEME, Ed25519Signer
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.types.attestation import (
-    AncestorOutcome,
-    ExecutorCertificate,
-    Verdict,
-    VerdictAttestation,
-    compute_assumption,
-)
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import AccessMode, AtLeast, Bundle, Leg, Operation
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.genesis import (
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import (
     Genesis,
     GenesisExecutor,
     GenesisValidator,
     Rollup,
     RollupKind,
 )
-from sequencer.types.item import CheckedItem, SignedBundle
-from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import SCHEME, Ed25519Signer
+from sequencer.protocol.items.attestation import (
+    AncestorOutcome,
+    ExecutorCertificate,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+)
+from sequencer.protocol.items.bundle import AccessMode, AtLeast, Bundle, Leg, Operation
+from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.reference import ReferenceInterpreter
 
 ROLLUPS = (1, 2, 3)
 PAYERS = 64

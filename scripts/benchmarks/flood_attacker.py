@@ -30,13 +30,13 @@ from p2p.network import (
 from sequencer.api import methods
 from sequencer.api.encoding import to_json
 from sequencer.api.transactions import RawTransaction
-from sequencer.codec import encode
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.bundle import MAX_REFERENCES_PER_LEG, Operation, OutputReference
+from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.types.bundle import MAX_REFERENCES_PER_LEG, Operation, OutputReference
-from sequencer.types.genesis import Genesis
-from sequencer.types.parameters import MAX_LEGS
 
 ROLLUP = "gamma"
 SENDERS = 3

@@ -23,16 +23,16 @@ import psutil
 import trio
 
 from scripts.benchmarks.flood_attacker import FLOODS, Attacker
+from sequencer.api.keys import read_key
 from sequencer.cli.output import print_result
-from sequencer.devnet import Devnet
-from sequencer.devnet.ports import find_free_addresses
-from sequencer.keys import read_key
-from sequencer.node.home import read_home
-from sequencer.node.identity import make_network_config
+from sequencer.node.home.home import read_home
+from sequencer.node.home.identity import make_network_config
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import SignedBundle
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.ports import find_free_addresses
 
 MAX_RATIO = 2
 MAX_GROWTH_MB = 100

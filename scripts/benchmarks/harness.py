@@ -10,21 +10,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from sequencer.crypto.signatures import SCHEME
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.interop.attestation_pool import AttestationPool
-from sequencer.interop.attester import Attester, ExecutorIdentity
-from sequencer.interop.speculation import CertifiedVerdicts
-from sequencer.simulation.runtime.signatures import SimulatedScheme
-from sequencer.types.attestation import ExecutorVote, VerdictAttestation
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, Leg
-from sequencer.types.executed import Decision, ExecutedBlock
-from sequencer.types.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
-from sequencer.types.item import CheckedItem, SignedBundle, check_item
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Digest, RollupId, StateValue
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.crypto.signatures import SCHEME
+from sequencer.protocol.items.attestation import ExecutorVote, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle, Leg
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest, RollupId, StateValue
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.replica.attestation.attestation_pool import AttestationPool
+from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
+from sequencer.replica.attestation.speculation import CertifiedVerdicts
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
 ASSET = "USD"
 BALANCE = 1_000_000

@@ -18,16 +18,16 @@ from typing import NamedTuple
 from scripts.benchmarks.coordinator_throughput import GENESIS
 from scripts.benchmarks.harness import VERIFY, make_child
 from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
-from sequencer.devnet.evm_genesis import derive_key, make_evm_state
-from sequencer.ethereum.block import BASE_FEE, EvmBlock
-from sequencer.ethereum.state import list_account_entries
-from sequencer.ethereum.transaction import Transaction, sign_transaction
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
-from sequencer.types.evm_bundle import encode_evm_item
-from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
-from sequencer.types.item import check_item
-from sequencer.types.parameters import MAX_ITEM_GAS
+from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.ethereum.block import BASE_FEE, EvmBlock
+from sequencer.protocol.ethereum.state import list_account_entries
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.parameters import MAX_ITEM_GAS
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key, make_evm_state
 
 CHAIN_ID = 901
 TRANSFER_GAS = 21_000

@@ -19,16 +19,16 @@ from scripts.benchmarks.hostile_programs import PROGRAMS
 from sequencer.api import methods
 from sequencer.api.transactions import RawTransaction
 from sequencer.cli.output import print_result
-from sequencer.devnet.bench.network import bench_network
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.devnet.process import NodeProcess, require_running
-from sequencer.ethereum.block import BASE_FEE
-from sequencer.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.evm_bundle import encode_evm_item
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.sdk.client import Client
-from sequencer.types.evm_bundle import encode_evm_item
-from sequencer.types.genesis import Genesis
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import MAX_ITEM_GAS
+from sequencer.testing.bench.network import bench_network
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.testing.devnet.process import NodeProcess, require_running
 
 SLOWEST = ("ecmul", "large_call_input", "own_balance", "small_hashes", "colliding_transient_slots", "logs")
 """The worst programs among those that run without a helper contract."""

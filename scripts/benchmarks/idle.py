@@ -6,7 +6,7 @@ import argparse
 import time
 
 from sequencer.cli.output import print_result
-from sequencer.devnet.bench.network import bench_network, measure_verify_us
+from sequencer.testing.bench.network import bench_network, measure_verify_us
 
 SETTLE_SECONDS = 3
 

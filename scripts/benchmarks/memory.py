@@ -10,10 +10,10 @@ import statistics
 import sys
 
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.devnet.bench.network import bench_network
-from sequencer.devnet.bench.workloads import WORKLOADS
-from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.load.tracker import LoadReport
+from sequencer.testing.bench.network import bench_network
+from sequencer.testing.bench.workloads import WORKLOADS
+from sequencer.testing.load.generator import Phase
+from sequencer.testing.load.tracker import LoadReport
 
 PRINT_EVERY_SECONDS = 30
 

@@ -14,9 +14,9 @@ import sys
 from contextlib import ExitStack
 
 from sequencer.cli.output import print_result
-from sequencer.devnet.bench.network import bench_network
-from sequencer.devnet.bench.workloads import WORKLOADS
-from sequencer.devnet.load.generator import Phase
+from sequencer.testing.bench.network import bench_network
+from sequencer.testing.bench.workloads import WORKLOADS
+from sequencer.testing.load.generator import Phase
 
 BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: sum(range(100_000))"
 

@@ -18,13 +18,13 @@ import trio
 from sequencer.api import methods
 from sequencer.api.results import StatusResponse
 from sequencer.cli.output import print_json
-from sequencer.devnet.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, bench_network, measure_verify_us
-from sequencer.devnet.bench.workloads import WORKLOADS
-from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.process import NodeProcess
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
+from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, bench_network, measure_verify_us
+from sequencer.testing.bench.workloads import WORKLOADS
+from sequencer.testing.devnet.process import NodeProcess
+from sequencer.testing.load.generator import Phase
 
 LOAD_BEFORE_KILL_SECONDS = 3.0
 LOAD_AFTER_LIMIT_SECONDS = 1.0

@@ -21,10 +21,10 @@ from wsproto import ConnectionType, WSConnection, events
 
 from sequencer.api.stream import BLOCKS_PATH
 from sequencer.cli.output import print_result
-from sequencer.devnet.bench.network import bench_network
-from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.load.tracker import LoadReport
 from sequencer.sdk import SyncClient
+from sequencer.testing.bench.network import bench_network
+from sequencer.testing.load.generator import Phase
+from sequencer.testing.load.tracker import LoadReport
 
 MAX_CHANGE_PCT = 20
 

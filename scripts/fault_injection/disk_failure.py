@@ -1,8 +1,8 @@
 """Make a validator's disk fail. It must report the error and exit while the others continue, and recover later (D2)."""
 
-from sequencer.devnet import Devnet
-from sequencer.devnet.api import wait_until
-from sequencer.devnet.chaos.checker import Checker
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
 
 VICTIM = "val3"
 

@@ -1,8 +1,8 @@
 """Run a validator that signs conflicting votes. The chain must continue, and all other nodes must serve evidence."""
 
-from sequencer.devnet import Devnet
-from sequencer.devnet.api import wait_until
-from sequencer.devnet.chaos.checker import Checker
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
 
 OFFENDER = "val3"
 

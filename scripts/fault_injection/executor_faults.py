@@ -4,9 +4,9 @@ One Byzantine executor must not keep bundles from committing. Without executors,
 other rollups continue, and the suspension must end when they return.
 """
 
-from sequencer.devnet import Devnet
-from sequencer.devnet.api import wait_until
-from sequencer.devnet.chaos.checker import Checker
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
 
 ROLLUPS = "alpha,beta,gamma:transfer:executors=3"
 

@@ -12,8 +12,8 @@ import typer
 
 from sequencer import sdk
 from sequencer.cli.main import app
-from sequencer.node.config import NodeConfig
-from sequencer.node.config_file import render_config
+from sequencer.node.home.config import NodeConfig
+from sequencer.node.home.config_file import render_config
 
 CONSTRAINTS = {
     "minimum": "at least {}",
@@ -72,7 +72,7 @@ def render_sdk() -> Iterator[str]:
     for module in pkgutil.iter_modules(sdk.__path__, "sequencer.sdk."):
         if module.name not in exported and "._" not in module.name:
             yield f"::: {module.name}"
-    yield "::: sequencer.devnet"
+    yield "::: sequencer.testing.devnet"
 
 
 def render_rpc(document: dict[str, Any]) -> Iterator[str]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias, get_args
 from msgspec import Struct, field
 
 from sequencer.api.encoding import U64, Amount, Hex32, StrictStruct, make_scalar, read_hex
-from sequencer.types.claims import Claim, ClaimKind, ClaimProof, Sibling
+from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling
 
 MAX_CLAIMS_PER_QUERY = 32
 

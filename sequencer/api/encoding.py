@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 import msgspec
 
-from sequencer.codec import U64_MAX
-from sequencer.errors import DecodeError
-from sequencer.types.bundle import MAX_KEY_BYTES, validate_key, validate_name
-from sequencer.types.outcome import MAX_REASON_BYTES
-from sequencer.types.parameters import MAX_ITEM_BYTES
-from sequencer.types.primitives import StateValue
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.bundle import MAX_KEY_BYTES, validate_key, validate_name
+from sequencer.protocol.items.outcome import MAX_REASON_BYTES
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import StateValue
 
 MAX_JSON_DEPTH = 32
 """Maximum nesting of arrays and objects. A bundle needs 8 levels."""

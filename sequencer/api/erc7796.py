@@ -14,13 +14,13 @@ import msgspec
 
 from sequencer.api.encoding import Hex32, StateKey, StrictStruct, documented_as, from_json, read_amount, read_hex
 from sequencer.api.ethereum import read_address, read_data, read_quantity
-from sequencer.codec import U64_MAX
-from sequencer.errors import DecodeError
-from sequencer.ethereum.hashing import keccak
-from sequencer.execution.vm.builtin.conditions import make_nonce_key
-from sequencer.types.bundle import MAX_CONDITIONS_PER_LEG, Condition, Equals, HeightWindow, TimeWindow
-from sequencer.types.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
-from sequencer.types.primitives import MAX_VALUE_BYTES, Address, StateValue
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.items.bundle import MAX_CONDITIONS_PER_LEG, Condition, Equals, HeightWindow, TimeWindow
+from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS, EvmCondition, EvmConditionKind
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Address, StateValue
+from sequencer.vm.builtin.conditions import make_nonce_key
 
 _MAX_SECONDS = U64_MAX // 1_000 - 1
 _UNSUPPORTED_ACCOUNT_FIELDS = ("code", "codeHash", "storageRoot")

@@ -8,7 +8,7 @@ from typing import Literal, NotRequired, TypedDict
 
 from sequencer.api.encoding import Hex32
 from sequencer.api.results import BundleStatus, FailureInfo, TransactionInfo
-from sequencer.errors import SequencerError
+from sequencer.protocol.errors import SequencerError
 
 
 class ErrorCode(enum.IntEnum):

@@ -13,11 +13,11 @@ from msgspec import Meta, Struct, field
 
 from sequencer.api.encoding import Hex, Hex32, StrictStruct, documented_as, make_scalar, read_hex, read_number
 from sequencer.api.results import BundleStatus
-from sequencer.codec import U64_MAX
-from sequencer.errors import DecodeError
-from sequencer.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
-from sequencer.types.evm_bundle import MAX_CONDITIONS
-from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
+from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
 
 WORD_MAX = 2**256 - 1
 MAX_TOPICS = 4

@@ -7,9 +7,9 @@ from typing import Any
 from msgspec import Struct
 
 from sequencer.api.encoding import U64, Hex, Hex32, StrictStruct, to_hex
-from sequencer.ethereum.block import BASE_FEE
-from sequencer.ethereum.state import EMPTY_CODE_HASH, read_account, read_code
-from sequencer.types.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account, read_code
 
 OPEN, EXECUTE, FINALIZE = "exec_open", "exec_execute", "exec_finalize"
 BLOCK_GAS_LIMIT = 30_000_000

@@ -17,7 +17,7 @@ from sequencer.api import claims, ethereum, results
 from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
-from sequencer.errors import DecodeError
+from sequencer.protocol.errors import DecodeError
 
 MAX_ITEMS_PER_CALL = 1_000
 MAX_EVIDENCE_PER_QUERY = 100

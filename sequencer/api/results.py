@@ -17,8 +17,8 @@ from typing import Annotated, Literal, TypeAlias
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText, StateValueText, documented_as
-from sequencer.types.executed import VerdictSource
-from sequencer.types.genesis import RollupKind
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.results.executed import VerdictSource
 
 MAX_BLOCKS_PER_QUERY = 100
 

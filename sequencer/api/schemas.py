@@ -19,8 +19,8 @@ from msgspec import NODEFAULT
 from msgspec import inspect as types
 
 from sequencer.api import encoding, ethereum
-from sequencer.codec import U64_MAX
-from sequencer.types.bundle import MAX_KEY_BYTES, validate_key, validate_name
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.items.bundle import MAX_KEY_BYTES, validate_key, validate_name
 
 Schema: TypeAlias = dict[str, Any]
 

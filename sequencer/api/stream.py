@@ -11,10 +11,10 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta
 
-from sequencer.codec import U32, U64, WireStruct
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.data_proof import DataProof
-from sequencer.types.outcome import OutcomeLeaf, Status
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.codec import U32, U64, WireStruct
+from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.results.data_proof import DataProof
 
 SUBMIT_PATH = "/submit"
 BLOCKS_PATH = "/blocks"

@@ -33,13 +33,22 @@ from sequencer.api.encoding import (
     to_json,
 )
 from sequencer.api.erc7796 import ConditionalOptions, check_condition_count
-from sequencer.errors import DecodeError, LocalError
-from sequencer.types import bundle as bundles
-from sequencer.types.bundle import AccessMode, AccessSet, Argument, Bundle, Condition, Leg, Operation, OutputReference
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import SignedBundle
-from sequencer.types.parameters import MAX_LEGS
-from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items import bundle as bundles
+from sequencer.protocol.items.bundle import (
+    AccessMode,
+    AccessSet,
+    Argument,
+    Bundle,
+    Condition,
+    Leg,
+    Operation,
+    OutputReference,
+)
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
 
 Channel: TypeAlias = Annotated[int, Meta(ge=0, le=bundles.MAX_CHANNEL)]
 

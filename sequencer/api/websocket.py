@@ -14,7 +14,7 @@ import trio
 from wsproto import WSConnection, events
 from wsproto.utilities import ProtocolError
 
-from sequencer.errors import DecodeError, SequencerError
+from sequencer.protocol.errors import DecodeError, SequencerError
 
 READ_BYTES = 256 << 10
 EXTRA_FRAME_SECONDS = 0.005

@@ -32,7 +32,7 @@ def balance(
         return
     from sequencer.api import methods
     from sequencer.cli.wallet import run_with_wallet
-    from sequencer.execution.vm.builtin.transfer import make_balance_key
+    from sequencer.vm.builtin.transfer import make_balance_key
 
     async def query(wallet: Wallet) -> dict[str, object]:
         address = wallet.get_address(account)

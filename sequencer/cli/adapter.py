@@ -27,8 +27,8 @@ def anvil(
 
     from p2p.addresses import HostPort
     from p2p.errors import ConfigurationError, ListenError
-    from sequencer.adapter.process import find_anvil
-    from sequencer.adapter.server import serve_anvil_adapter
+    from sequencer.node.executor.adapter.process import find_anvil
+    from sequencer.node.executor.adapter.server import serve_anvil_adapter
 
     def announce(url: str) -> None:
         if as_json:

@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from typer import Argument, Option
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
 from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import Trust
 from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
-from sequencer.devnet.ready import read_published
-from sequencer.errors import LocalError
-from sequencer.keys import read_passphrase
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.ready import read_published
 
 if TYPE_CHECKING:
+    from sequencer.protocol.results.claims import ClaimProof
     from sequencer.sdk.bridge import Bridge
     from sequencer.sdk.bridge.contract import InboxRecord
-    from sequencer.types.claims import ClaimProof
 
 DEVELOPMENT_CHAIN_ID = 31_337
 """The chain id of anvil and Hardhat, on which their first account has ether."""
@@ -70,7 +70,7 @@ def deposit(
     If --to names a key that has no exit address yet, the sender's address is registered as that first.
     """
     from sequencer.cli.wallet import open_wallet
-    from sequencer.ethereum.transaction import get_address
+    from sequencer.protocol.ethereum.transaction import get_address
 
     gwei = parse_gwei("AMOUNT", amount)
 
@@ -162,9 +162,9 @@ def force(
     from sequencer.api.encoding import from_json, parse_json
     from sequencer.api.transactions import read_item
     from sequencer.cli.wallet import is_signed, open_wallet
+    from sequencer.protocol.items.evm_bundle import encode_evm_item
+    from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
     from sequencer.sdk.abi import parse_argument
-    from sequencer.types.evm_bundle import encode_evm_item
-    from sequencer.types.inbox import FORCED_ONLY_HEIGHT
 
     async def read(bridge: Bridge) -> bytes:
         if source.startswith("0x"):
@@ -233,8 +233,8 @@ def exit_(
 
 
 async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
-    from sequencer.state.solvency_proof import iterate_payable
-    from sequencer.store.claims import ClaimReader
+    from sequencer.node.store.claims import ClaimReader
+    from sequencer.protocol.state.solvency_proof import iterate_payable
 
     if (claims := ClaimReader(home).get(epoch)) is None:
         raise CommandError(f"--home: {home} lacks the claims of epoch {epoch}; use another node's", "pruned")
@@ -242,8 +242,8 @@ async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[Cl
 
 
 async def _read_file_claims(path: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
-    from sequencer.state.solvency_proof import SolvencyProof
-    from sequencer.types.inbox import ETHER
+    from sequencer.protocol.items.inbox import ETHER
+    from sequencer.protocol.state.solvency_proof import SolvencyProof
 
     file = SolvencyProof.from_bytes(read_file(path, MAX_FILE_BYTES))
     if (file.asset, file.chain.commitments[0].epoch) != (ETHER, epoch):
@@ -327,8 +327,8 @@ def _describe_payment(payee: bytes, gwei: int) -> dict[str, object]:
 
 
 async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> dict[str, object]:
+    from sequencer.protocol.items.outcome import Status
     from sequencer.sdk.errors import DroppedError, NotFinalError
-    from sequencer.types.outcome import Status
 
     result: dict[str, object] = {"id": "0x" + bridge.get_entry_id(record).hex(), "inbox_index": record.position}
     print_diagnostic(f"queued as inbox entry {record.position}; it runs once its L1 block is finalized")
@@ -343,7 +343,7 @@ async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> 
 
 
 def _choose_key(bridge: Bridge, text: str | None) -> bytes:
-    from sequencer.devnet.evm_genesis import derive_key
+    from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 
     if text is None and bridge.contract.config.chain_id != DEVELOPMENT_CHAIN_ID:
         raise CommandError("pass --private-key, or set ETH_PRIVATE_KEY, for an account with ether on the L1")
@@ -351,7 +351,7 @@ def _choose_key(bridge: Bridge, text: str | None) -> bytes:
 
 
 def _choose_payee(text: str | None, key: bytes) -> bytes:
-    from sequencer.ethereum.transaction import get_address
+    from sequencer.protocol.ethereum.transaction import get_address
 
     return get_address(key) if text is None else parse_l1_address("--to", text)
 
@@ -374,8 +374,8 @@ def _run(
     """Run `action` and print its result. With a genesis file or a devnet, no node has to answer."""
     import trio
 
-    from sequencer.genesis_file import read_genesis
-    from sequencer.light import TrustedEpoch
+    from sequencer.api.genesis_file import read_genesis
+    from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.bridge import Bridge, L1Client
     from sequencer.sdk.client import Client
 

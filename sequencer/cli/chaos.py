@@ -32,8 +32,8 @@ def chaos(
     if report is not None and (report.is_dir() or not report.parent.is_dir()):
         raise CommandError(f"--report {report}: name a file in an existing directory")
 
-    from sequencer.devnet.chaos.html_report import render_report
-    from sequencer.devnet.chaos.runner import run_chaos
+    from sequencer.testing.chaos.html_report import render_report
+    from sequencer.testing.chaos.runner import run_chaos
 
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")

@@ -13,8 +13,8 @@ import typer
 from typer import Option
 
 from sequencer.cli.output import print_diagnostic, print_json
-from sequencer.devnet.ready import read_published
-from sequencer.errors import InvariantViolation, LocalError, SequencerError, VerificationError
+from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
+from sequencer.testing.devnet.ready import read_published
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 

@@ -10,7 +10,7 @@ from sequencer.cli.common import JsonFlag, NodeHome
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
-    from sequencer.node.config import NodeConfig
+    from sequencer.node.home.config import NodeConfig
 
 app = Typer(help="Check, edit and document a node's config.toml.", rich_markup_mode=None)
 
@@ -21,7 +21,7 @@ def check(home: NodeHome, as_json: JsonFlag = False) -> None:
 
     The node may be running. The command reads no keys and binds no ports.
     """
-    from sequencer.node.home import get_role, read_config
+    from sequencer.node.home.home import get_role, read_config
 
     config, genesis = read_config(home)
     _check_behaviours(config)
@@ -40,7 +40,7 @@ def set_value(
 
     Comments are preserved. The change takes effect when the node next starts.
     """
-    from sequencer.node.home import change_setting
+    from sequencer.node.home.home import change_setting
 
     change_setting(home, setting, value, _check_behaviours)
     print_result({setting: value}, as_json)
@@ -49,8 +49,8 @@ def set_value(
 @app.command()
 def reference() -> None:
     """Print every setting with its description and default."""
-    from sequencer.node.config import NodeConfig
-    from sequencer.node.config_file import render_config
+    from sequencer.node.home.config import NodeConfig
+    from sequencer.node.home.config_file import render_config
 
     print(render_config(NodeConfig("NAME")), end="")
 
@@ -58,6 +58,6 @@ def reference() -> None:
 def _check_behaviours(config: NodeConfig) -> None:
     """Reject unknown Byzantine behaviours. The node cannot, because it does not import the test tools."""
     if config.devnet.behaviours:
-        from sequencer.node.byzantine import check_behaviours
+        from sequencer.testing.byzantine.node_hooks import check_behaviours
 
         check_behaviours(config.devnet)

@@ -43,8 +43,8 @@ def conformance(
 
     Runs the conformance vectors against this node by default. Exits with 1 if a case fails or if none passes.
     """
-    from sequencer.conformance import adapter, report, results
-    from sequencer.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
+    from sequencer.testing.conformance import adapter, report, results
+    from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
     if serve:
         others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
@@ -55,8 +55,8 @@ def conformance(
         return
     with ExitStack() as stack:
         if rpc is not None:
-            from sequencer.conformance.rpc.checks import bind_checks
-            from sequencer.conformance.rpc.client import Client
+            from sequencer.testing.conformance.rpc.checks import bind_checks
+            from sequencer.testing.conformance.rpc.client import Client
 
             reject_options("cannot be used with --rpc", command=command, vectors=vectors)
             checks = bind_checks(stack.enter_context(closing(Client(rpc, timeout or DEFAULT_TIMEOUT_SECONDS))))

@@ -76,8 +76,8 @@ def follow(
     """
     import trio
 
-    from sequencer.genesis_file import read_genesis
-    from sequencer.light import TrustedEpoch
+    from sequencer.api.genesis_file import read_genesis
+    from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.client import Client
 
     if until is not None and until < start:

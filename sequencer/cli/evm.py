@@ -21,7 +21,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_result
-from sequencer.errors import LocalError
+from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
     from sequencer.sdk.client import Client
@@ -70,8 +70,8 @@ def bundle(
         --leg evm-a $TOKEN 'transfer(address,uint256)' $BOB 5 \\
         --leg evm-b $BOB --value 1ether
     """
+    from sequencer.api.keys import read_passphrase
     from sequencer.cli.wallet import open_wallet
-    from sequencer.keys import read_passphrase
     from sequencer.sdk.evm import RevertedError
 
     if not encrypt:
@@ -104,7 +104,7 @@ def bundle(
 
 def parse_key(option: str, text: str) -> bytes:
     """Return the secp256k1 private key in an option's value, or raise `CommandError`."""
-    from sequencer.ethereum.transaction import get_address
+    from sequencer.protocol.ethereum.transaction import get_address
 
     try:
         if re.fullmatch(r"(0x)?[0-9a-fA-F]{64}", text) and get_address(key := bytes.fromhex(text[-64:])):
@@ -199,9 +199,9 @@ def fetch_ether_balances(url: str | None, address: bytes) -> dict[str, str]:
 
 def request_ether(url: str | None, address: bytes) -> dict[str, str]:
     """Pay an address from anvil's last account on every EVM rollup, and return the amounts by `ROLLUP/wei`."""
-    from sequencer.devnet.evm_genesis import FAUCET_INDEX, derive_key
     from sequencer.sdk.evm import Call
     from sequencer.sdk.faucet import send_from_shared_key
+    from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX, derive_key
 
     async def pay(client: EvmClient) -> dict[str, str]:
         calls = [Call(name, address, key=derive_key(FAUCET_INDEX), value=FAUCET_WEI) for name in _list_rollups(client)]

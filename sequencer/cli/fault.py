@@ -99,8 +99,8 @@ def list_faults(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None
 
 
 def _run(verb: str, ready_file: Path | None, as_json: bool, **parameters: object) -> None:
-    from sequencer.devnet.api import Devnet
-    from sequencer.devnet.fault_types import describe_fault
+    from sequencer.testing.devnet.api import Devnet
+    from sequencer.testing.devnet.fault_types import describe_fault
 
     result = Devnet.attach(ready_file).control(f"fault_{verb}", **parameters)
     if as_json:

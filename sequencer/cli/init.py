@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 from typer import Option
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.bridge import parse_l1_address
 from sequencer.cli.common import (
     Allocations,
@@ -32,11 +33,10 @@ from sequencer.cli.common import (
 from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import print_result
-from sequencer.keys import read_passphrase
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
-    from sequencer.devnet.executors import ExecutorConfig
+    from sequencer.testing.devnet.genesis.executors import ExecutorConfig
 
 PORTS_PER_VALIDATOR = 4
 """Consecutive ports for votes, bulk data, public peers and RPC."""
@@ -178,12 +178,12 @@ def _init_network(
     import trio
 
     from p2p.addresses import HostPort
-    from sequencer.devnet.configs import make_configs
-    from sequencer.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, prepare_directory, write_network
-    from sequencer.devnet.l1 import L1Access, check_settlement, deploy_contract
-    from sequencer.devnet.network import DevnetConfig, generate_network
-    from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-    from sequencer.node.config_file import override
+    from sequencer.node.home.config_file import override
+    from sequencer.testing.devnet.configs import make_configs
+    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, prepare_directory, write_network
+    from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+    from sequencer.testing.devnet.l1 import L1Access, check_settlement, deploy_contract
+    from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
     rollups = DEFAULT_ROLLUPS if rollups is None else rollups
     addresses = parse_validators(validators)
@@ -228,12 +228,12 @@ def _init_node(
     """Create the home of a full node, or of a candidate validator if it has an `address`."""
     import secrets
 
-    from sequencer.devnet.configs import choose_listen_address
-    from sequencer.devnet.network import make_full_node_keys, make_validator_keys
-    from sequencer.genesis_file import read_genesis
-    from sequencer.node.config import NodeConfig
-    from sequencer.node.config_file import override
-    from sequencer.node.home import compute_peer_ids, write_home
+    from sequencer.api.genesis_file import read_genesis
+    from sequencer.node.home.config import NodeConfig
+    from sequencer.node.home.config_file import override
+    from sequencer.node.home.home import compute_peer_ids, write_home
+    from sequencer.testing.devnet.configs import choose_listen_address
+    from sequencer.testing.devnet.network import make_full_node_keys, make_validator_keys
 
     genesis = read_genesis(genesis_file)
     validators = [validator.name for validator in genesis.validators]
@@ -271,7 +271,7 @@ def _parse_seed(entry: str) -> tuple[str, HostPort]:
 
 def _select_peers(requested: str | None, genesis_file: Path, validators: Sequence[str]) -> dict[str, HostPort]:
     """Parse `--peers`, and take the addresses that it omits from the list that `init` wrote beside the genesis."""
-    from sequencer.devnet.directory import PEERS_FILE
+    from sequencer.testing.devnet.directory import PEERS_FILE
 
     path = genesis_file.with_name(PEERS_FILE)
     lines = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split() if path.is_file() else []
@@ -311,7 +311,7 @@ def parse_validators(text: str) -> dict[str, HostPort]:
 
 def _check_names(option: str, names: Sequence[str]) -> None:
     """Require names that can serve as distinct subdirectories of the network's directory."""
-    from sequencer.devnet.directory import ACCOUNTS_DIRECTORY
+    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY
 
     for name in names:
         if name == ACCOUNTS_DIRECTORY or names.count(name) > 1:
@@ -319,7 +319,7 @@ def _check_names(option: str, names: Sequence[str]) -> None:
 
 
 def _parse_validator(entry: str, option: str = "--validators") -> tuple[str, HostPort]:
-    from sequencer.types.genesis import NAME_PATTERN
+    from sequencer.protocol.chain.genesis import NAME_PATTERN
 
     name, _, address = entry.partition("=")
     if not NAME_PATTERN.match(name) or not address:
@@ -328,8 +328,8 @@ def _parse_validator(entry: str, option: str = "--validators") -> tuple[str, Hos
 
 
 def _parse_executor(entry: str) -> ExecutorConfig:
-    from sequencer.devnet.executors import ExecutorConfig
-    from sequencer.types.genesis import NAME_PATTERN
+    from sequencer.protocol.chain.genesis import NAME_PATTERN
+    from sequencer.testing.devnet.genesis.executors import ExecutorConfig
 
     rollup, _, node = entry.partition("=")
     name, _, address = node.partition("@")

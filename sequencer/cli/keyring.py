@@ -13,8 +13,8 @@ import tempfile
 from getpass import getpass
 from pathlib import Path
 
+from sequencer.api.keys import KeyFileError, read_key, write_key
 from sequencer.cli.common import CommandError
-from sequencer.keys import KeyFileError, read_key, write_key
 
 KEYRING_VARIABLE = "SEQUENCER_KEYRING"
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,63}")
@@ -105,6 +105,6 @@ def resolve_allocation(entry: str) -> str:
 
 
 def _derive_address(seed: bytes) -> bytes:
-    from sequencer.crypto.signatures import Ed25519Signer
+    from sequencer.protocol.crypto.signatures import Ed25519Signer
 
     return Ed25519Signer(seed).public_key

@@ -10,10 +10,10 @@ from typing import Annotated
 
 from typer import Argument, Option, Typer
 
+from sequencer.api.keys import MAX_PASSPHRASE_BYTES, read_passphrase
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile
 from sequencer.cli.output import print_diagnostic, print_json, print_result
-from sequencer.keys import MAX_PASSPHRASE_BYTES, read_passphrase
 
 KeyName = Annotated[str, Argument(metavar="NAME", help="Name to use with --from and --to.")]
 

@@ -21,10 +21,10 @@ from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node, reso
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
-    from sequencer.light import ForkError, LightClient
+    from sequencer.node.store.epoch_changes import EpochChangeStore
+    from sequencer.protocol.chain.genesis import Genesis
+    from sequencer.protocol.light import ForkError, LightClient
     from sequencer.sdk.client import Client
-    from sequencer.store.epoch_changes import EpochChangeStore
-    from sequencer.types.genesis import Genesis
 
 TrustedGenesis = Annotated[
     Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
@@ -43,7 +43,7 @@ def light(
     Run it at least once in each trusting period, which is two thirds of the network's unbonding period. Others can pass
     the `trust` that it prints to --trust.
     """
-    from sequencer.light import TrustedEpoch
+    from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.epoch_sync import get_time_ms
 
     with follow_node(url, genesis_file, trust) as client:
@@ -69,7 +69,7 @@ def format_time(time_ms: float) -> str:
 
 def make_client(url: str | None, genesis_file: Path | None, trust: str | None) -> Client | None:
     """Return an SDK client that continues from the saved state, or None if neither option is set."""
-    from sequencer.light import TrustedEpoch
+    from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.client import Client
 
     if genesis_file is None and trust is None:
@@ -88,15 +88,15 @@ def get_state_directory(genesis: Genesis) -> Path:
 
 def open_archive(directory: Path) -> EpochChangeStore:
     """Open a directory of epoch changes. Writes are not synced, because the proofs can be fetched again."""
-    from sequencer.store.disk import Disk, Durability
-    from sequencer.store.epoch_changes import EpochChangeStore
+    from sequencer.node.store.disk import Disk, Durability
+    from sequencer.node.store.epoch_changes import EpochChangeStore
 
     return EpochChangeStore(directory, Disk(Durability.OS))
 
 
 def list_evidence(error: ForkError) -> list[dict[str, str]]:
     """Return a fork's evidence in the JSON form that `verify` reads."""
-    from sequencer.types.evidence import encode_evidence
+    from sequencer.protocol.chain.evidence import encode_evidence
 
     return [{"bytes": "0x" + encode_evidence(evidence).hex()} for evidence in error.evidence]
 
@@ -105,9 +105,9 @@ def list_evidence(error: ForkError) -> list[dict[str, str]]:
 def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -> Iterator[LightClient]:
     """Bring the saved state up to date with a node, and yield its light client. The evidence of a fork is saved."""
     from sequencer.api.encoding import read_hex
-    from sequencer.genesis_file import read_genesis
-    from sequencer.light import ForkError
-    from sequencer.types.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.api.genesis_file import read_genesis
+    from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.protocol.light import ForkError
 
     if genesis_file is None:
         data = read_hex(call_node(url, "seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
@@ -136,9 +136,9 @@ def _update(
 ) -> LightClient:
     import trio
 
-    from sequencer.crypto.signatures import verify_ed25519
-    from sequencer.light import LightClient, TrustedEpoch
-    from sequencer.light.trust import is_development_network
+    from sequencer.protocol.crypto.signatures import verify_ed25519
+    from sequencer.protocol.light import LightClient, TrustedEpoch
+    from sequencer.protocol.light.trust import is_development_network
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
     from sequencer.sdk.transport import Endpoint
 

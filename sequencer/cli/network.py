@@ -16,6 +16,7 @@ from typing import Annotated, Literal
 from typer import Exit, Option
 
 from p2p.lazy_imports import defer_imports
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import (
     Allocations,
     FreezeDelay,
@@ -36,10 +37,9 @@ from sequencer.cli.common import (
 from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic, print_json
-from sequencer.devnet.temporary import temporary_directory
-from sequencer.errors import LocalError
-from sequencer.keys import read_passphrase
 from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.temporary import temporary_directory
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
@@ -106,8 +106,10 @@ def devnet(
         import trio
 
         from sequencer.cli.reporters import JsonReporter, TextReporter
-        from sequencer.devnet.anvil import DEFAULT_PORT
-        from sequencer.devnet.directory import (
+        from sequencer.node.executor.client_services import check_client
+        from sequencer.node.process import preload
+        from sequencer.testing.devnet.anvil import DEFAULT_PORT
+        from sequencer.testing.devnet.directory import (
             RunOptions,
             check_genesis_options,
             create,
@@ -115,14 +117,12 @@ def devnet(
             prepare_directory,
             resume,
         )
-        from sequencer.devnet.l1 import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
-        from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
-        from sequencer.devnet.process import fork_node
-        from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-        from sequencer.devnet.supervisor import Supervisor
-        from sequencer.node.client_services import check_client
-        from sequencer.node.process import preload
-        from sequencer.plugins import load_node_vms
+        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+        from sequencer.testing.devnet.l1 import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
+        from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+        from sequencer.testing.devnet.process import fork_node
+        from sequencer.testing.devnet.supervisor import Supervisor
+        from sequencer.vm.discovery import load_node_vms
 
         config = DevnetConfig(
             DEFAULT_VALIDATORS if validators is None else validators,
@@ -199,7 +199,7 @@ def start_with_retries(start: Callable[[], None], directory: Path, requested_por
 
     A retry empties the directory to choose new ports, so resumed networks are never retried.
     """
-    from sequencer.devnet.directory import is_devnet
+    from sequencer.testing.devnet.directory import is_devnet
 
     attempts = 1 if requested_port or is_devnet(directory) else MAX_START_ATTEMPTS
     for attempt in range(1, attempts + 1):
@@ -245,7 +245,7 @@ def _run_node(
 ) -> None:
     # structlog imports rich for its console renderer, but a node logs only JSON.
     with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
-        from sequencer.node.home import read_home
+        from sequencer.node.home.home import read_home
         from sequencer.node.node import NodeAddresses, NodeHooks
         from sequencer.node.process import preload, run_process
 
@@ -264,12 +264,12 @@ def _run_node(
 
     config, hooks, on_input = node_home.config, NodeHooks(), None
     if is_supervised:
-        from sequencer.devnet.faults.injector import FaultInjector
+        from sequencer.testing.devnet.faults.injector import FaultInjector
 
         injector = FaultInjector()
         hooks, on_input = NodeHooks(injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
     if config.devnet.behaviours or config.executor.behaviour:
-        from sequencer.node.byzantine import add_behaviours
+        from sequencer.testing.byzantine.node_hooks import add_behaviours
 
         hooks = add_behaviours(hooks, node_home)
     with _load_mutant(config.devnet.mutant, "devnet.mutant"):
@@ -283,7 +283,7 @@ def _load_mutant(name: str, setting: str) -> AbstractContextManager[None]:
     """Return a context in which this process has the named bug, or no bug if the name is empty."""
     if not name:
         return nullcontext()
-    from sequencer.simulation.mutants.catalogue import MUTANTS
+    from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 
     if name not in MUTANTS:
         raise LocalError(f"{setting}: unknown name {name!r}; choose from {', '.join(MUTANTS)}")

@@ -20,7 +20,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.errors import DecodeError
+from sequencer.protocol.errors import DecodeError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "outcome": (("id",), ()),
@@ -71,7 +71,7 @@ def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None
     """Wait until the node reports that the height is anchored, and then until it proves that (B3)."""
     from sequencer.api.encoding import read_hex
     from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
-    from sequencer.types.inbox import ANCHORED_HEIGHT_KEY
+    from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY
 
     request = {"kind": "state", "rollup": "system", "key": ANCHORED_HEIGHT_KEY}
     while True:
@@ -175,8 +175,8 @@ def verify(
     Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
     """
     from sequencer.api.encoding import read_hex
+    from sequencer.api.genesis_file import read_genesis
     from sequencer.cli.verification import OfflineVerifier, verify_path
-    from sequencer.genesis_file import read_genesis
 
     verifier = OfflineVerifier(read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded)
     try:

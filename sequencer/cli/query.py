@@ -10,7 +10,7 @@ from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.types.primitives import SYSTEM_NAME
+from sequencer.protocol.primitives import SYSTEM_NAME
 
 
 def status(

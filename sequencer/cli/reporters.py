@@ -15,13 +15,13 @@ from typing import Any
 
 from sequencer import __version__
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.devnet.accounts import USER_ACCOUNTS, USER_BALANCE
-from sequencer.devnet.blocks import BlockLog, BlockSummary
-from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE, MNEMONIC, derive_key
-from sequencer.devnet.fault_types import describe_fault
-from sequencer.devnet.supervisor import Totals
-from sequencer.ethereum.transaction import get_address
-from sequencer.types.genesis import EVM_VM
+from sequencer.protocol.chain.genesis import EVM_VM
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.testing.devnet.blocks import BlockLog, BlockSummary
+from sequencer.testing.devnet.fault_types import describe_fault
+from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS, USER_BALANCE
+from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE, MNEMONIC, derive_key
+from sequencer.testing.devnet.supervisor import Totals
 
 MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")

@@ -21,10 +21,10 @@ from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_option
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
-    from sequencer.simulation.mutants.runner import Mutant
-    from sequencer.simulation.options import SimulationOptions
-    from sequencer.simulation.runner import Campaign, CampaignResult
-    from sequencer.simulation.simulator import SeedResult
+    from sequencer.testing.simulation.mutants.runner import Mutant
+    from sequencer.testing.simulation.options import SimulationOptions
+    from sequencer.testing.simulation.runner import Campaign, CampaignResult
+    from sequencer.testing.simulation.simulator import SeedResult
 
 DEFAULT_VALIDATORS = 4
 MAX_FAILURES_SHOWN = 3
@@ -108,10 +108,10 @@ class NetworkFlags:
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
-        from sequencer.simulation.byzantine.registry import BEHAVIOURS
-        from sequencer.simulation.faults.disk import CORRUPTING_FAULTS
-        from sequencer.simulation.faults.plan import ALL_FAULTS
-        from sequencer.simulation.options import SimulationOptions
+        from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+        from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
+        from sequencer.testing.simulation.faults.plan import ALL_FAULTS
+        from sequencer.testing.simulation.options import SimulationOptions
 
         base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed", epochs="mixed", encrypted="mixed")
         powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
@@ -151,7 +151,7 @@ def _run_campaign(
     seeds: range, options: SimulationOptions, workers: int | None, mutant: str | None, as_json: bool
 ) -> bool:
     """Run the seeds, report any failures and return whether the campaign passed."""
-    from sequencer.simulation.runner import Campaign
+    from sequencer.testing.simulation.runner import Campaign
 
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     result = _run_with_progress(Campaign(seeds.start, seeds.stop, options, workers or cores), len(seeds))
@@ -170,7 +170,7 @@ def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
     from rich.console import Console
     from rich.progress import Progress
 
-    from sequencer.simulation import runner
+    from sequencer.testing.simulation import runner
 
     # Automatic refresh would start a thread, which is unsafe when the workers fork.
     progress = Progress(console=Console(stderr=True), auto_refresh=False, redirect_stdout=False)
@@ -194,10 +194,10 @@ def _run_with_progress(campaign: Campaign, total: int) -> CampaignResult:
 
 def _report_failure(failure: SeedResult, options: SimulationOptions, mutant: str | None, *, shrink: bool) -> None:
     """Print a failing seed and write its replay file. With `shrink`, first remove the faults that it does not need."""
-    from sequencer.simulation.minimiser import minimise
-    from sequencer.simulation.replay import make_replay, write_replay
-    from sequencer.simulation.report import format_command, format_failure, format_violations
-    from sequencer.simulation.runner import run_seed
+    from sequencer.testing.simulation.minimiser import minimise
+    from sequencer.testing.simulation.replay import make_replay, write_replay
+    from sequencer.testing.simulation.report import format_command, format_failure, format_violations
+    from sequencer.testing.simulation.runner import run_seed
 
     commit = _get_commit()
     print_diagnostic("\n".join(format_violations(failure)), "red")
@@ -216,9 +216,9 @@ def _report_failure(failure: SeedResult, options: SimulationOptions, mutant: str
 
 def _run_replay(path: Path, as_json: bool) -> bool:
     """Rerun a recorded seed, compare it with the recording and return whether it now passes."""
-    from sequencer.simulation.replay import read_replay
-    from sequencer.simulation.report import format_failure
-    from sequencer.simulation.runner import run_seed
+    from sequencer.testing.simulation.replay import read_replay
+    from sequencer.testing.simulation.report import format_failure
+    from sequencer.testing.simulation.runner import run_seed
 
     replay = read_replay(path)
     with nullcontext() if replay.mutant is None else _find_mutant(replay.mutant).apply():
@@ -242,7 +242,7 @@ def _run_replay(path: Path, as_json: bool) -> bool:
 
 def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
     """Run the scripted scenario of a mutant that random seeds do not expose, and return whether it passed."""
-    from sequencer.simulation.scenarios import run_scenario
+    from sequencer.testing.simulation.scenarios import run_scenario
 
     assert mutant.scenario is not None
     outcome = run_scenario(mutant.scenario, mutant.apply)
@@ -256,7 +256,7 @@ def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
 def _measure_latency(
     seeds: str | None, validators: int | None, delay_ms: str | None, tips: str | None, seconds: int | None
 ) -> dict[str, object]:
-    from sequencer.simulation.latency import LatencyOptions, measure_latency
+    from sequencer.testing.simulation.latency import LatencyOptions, measure_latency
 
     seed_range = _parse_seeds("0:1" if seeds is None else seeds)
     if len(seed_range) != 1:
@@ -272,7 +272,7 @@ def _measure_latency(
 
 
 def _find_mutant(name: str) -> Mutant:
-    from sequencer.simulation.mutants.catalogue import MUTANTS
+    from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 
     if name not in MUTANTS:
         raise CommandError(f"--mutant: unknown name {name!r}; choose from {', '.join(MUTANTS)}")

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Exit, Option, Typer
 
+from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.keys import read_passphrase
 
 if TYPE_CHECKING:
     from sequencer.cli.wallet import Wallet
+    from sequencer.protocol.items.accusation import Offence
     from sequencer.sdk.builder import Account, BundleBuilder
-    from sequencer.types.accusation import Offence
 
 app = Typer(help="Bond stake and register validators.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -95,8 +95,8 @@ def set_keys(
     They apply from the epoch after the next one. A running node picks up rotated keys by itself. If the command fails
     after it has added them, run it again without --rotate.
     """
-    from sequencer.node.home import read_home
-    from sequencer.node.registration import make_home_registration, rotate_keys
+    from sequencer.node.home.home import read_home
+    from sequencer.node.home.registration import make_home_registration, rotate_keys
 
     node = read_home(home, read_passphrase(passphrase_file))
 
@@ -144,8 +144,8 @@ def _transact(
 ) -> None:
     """Send a system operation and print its outcome. Exit with 1 if it aborts."""
     from sequencer.cli.wallet import run_with_wallet
+    from sequencer.protocol.items.outcome import Status
     from sequencer.sdk.builder import BundleBuilder
-    from sequencer.types.outcome import Status
 
     async def send(wallet: Wallet) -> dict[str, object]:
         client = wallet.client

@@ -16,9 +16,12 @@ from sequencer.api.results import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
 from sequencer.cli.light import format_time, get_state_directory, list_evidence, open_archive
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import DecodeError, UnknownEpochError, VerificationError
-from sequencer.light import (
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError, UnknownEpochError, VerificationError
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.attestation import RootAttestation, VerdictAttestation
+from sequencer.protocol.light import (
     EvidenceSummary,
     ForkError,
     LightClient,
@@ -37,15 +40,12 @@ from sequencer.light import (
     verify_not_listed,
     verify_trusted,
 )
-from sequencer.light.chain import VerifiedBlock
-from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age
-from sequencer.light.receipts import get_transaction_hashes
-from sequencer.light.trust import is_development_network
+from sequencer.protocol.light.chain import VerifiedBlock
+from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age
+from sequencer.protocol.light.receipts import get_transaction_hashes
+from sequencer.protocol.light.trust import is_development_network
+from sequencer.protocol.primitives import Digest, Epoch, RollupId
 from sequencer.sdk.epoch_sync import get_time_ms
-from sequencer.types.assets import make_fee_balance_key, make_sequence_key
-from sequencer.types.attestation import RootAttestation, VerdictAttestation
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Digest, Epoch, RollupId
 
 MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096

@@ -26,17 +26,19 @@ import trio
 from sequencer.api import methods
 from sequencer.api.encoding import Amount, to_hex, to_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.keys import read_passphrase
 from sequencer.api.results import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, resolve_url
-from sequencer.codec import U64_MAX, decode
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.devnet.ready import get_discovery_path
-from sequencer.errors import DecodeError
-from sequencer.execution.vm.builtin.transfer import ADDRESS_POSITIONS
-from sequencer.keys import read_passphrase
-from sequencer.plugins import find_standard_operations
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.codec import U64_MAX, decode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.fees import compute_fee
+from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Address, Digest
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
     DEFAULT_VALID_HEIGHTS,
@@ -49,11 +51,9 @@ from sequencer.sdk.client import POLL_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Backoff
-from sequencer.types.fees import compute_fee
-from sequencer.types.genesis import RollupKind
-from sequencer.types.item import SignedBundle, check_item, compute_item_id
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Address, Digest
+from sequencer.testing.devnet.ready import get_discovery_path
+from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS
+from sequencer.vm.discovery import find_standard_operations
 
 LOCK_SECONDS = 30
 """How long a command waits for other commands of the same payer."""

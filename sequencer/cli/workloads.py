@@ -11,10 +11,10 @@ from typer import Argument, Exit, Option
 
 from sequencer.cli.common import DEFAULT_RPC_URL, CommandError, ExitCode, JsonFlag, RpcUrl, reject_options, resolve_url
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.devnet.ready import read_published
+from sequencer.testing.devnet.ready import read_published
 
 if TYPE_CHECKING:
-    from sequencer.devnet.load.tracker import LoadReport
+    from sequencer.testing.load.tracker import LoadReport
 
 
 def example(
@@ -60,9 +60,9 @@ def example(
     if name in ("staking", "bridge", "frontrun"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         options = {} if swaps is None else {"swaps": swaps}
-        raise Exit(import_module(f"sequencer.examples.{name}").main(as_json, **options))
+        raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     url = resolve_url(url)
-    module = import_module(f"sequencer.examples.{name}")
+    module = import_module(f"examples.{name}")
     raise Exit(module.main(url, as_json, find_executors(read_published() or {}, url)))
 
 
@@ -92,8 +92,8 @@ def load(
     """
     import trio
 
-    from sequencer.devnet.load.generator import Phase
-    from sequencer.devnet.load.mixed import run_mixed_load
+    from sequencer.testing.load.generator import Phase
+    from sequencer.testing.load.mixed import run_mixed_load
 
     if not urls:
         validators = (read_published() or {}).get("validators")
@@ -130,12 +130,12 @@ def bench(
     The validators use default settings and fsync. Latency runs from the scheduled send to a verified certificate. Exits
     with 1 if an outcome is missing or unexpected, or if a sweep finds no rate that the network sustains.
     """
-    from sequencer.devnet.bench.chart import draw_chart
-    from sequencer.devnet.bench.encryption import LOW_RATE, compare_latency
-    from sequencer.devnet.bench.network import bench_network
-    from sequencer.devnet.bench.sweep import find_peak, run_sweep
-    from sequencer.devnet.bench.workloads import WORKLOADS
-    from sequencer.devnet.load.generator import Phase
+    from sequencer.testing.bench.chart import draw_chart
+    from sequencer.testing.bench.encryption import LOW_RATE, compare_latency
+    from sequencer.testing.bench.network import bench_network
+    from sequencer.testing.bench.sweep import find_peak, run_sweep
+    from sequencer.testing.bench.workloads import WORKLOADS
+    from sequencer.testing.load.generator import Phase
 
     default_rate = LOW_RATE if workload == "encrypted" else WORKLOADS[workload].default_rate
     phase = Phase(default_rate if rate is None else rate, seconds)

@@ -1,4 +1,4 @@
-"""Builds the proof files that the RPC server returns and that `sequencer.light` verifies offline.
+"""Builds the proof files that the RPC server returns and that `sequencer.protocol.light` verifies offline.
 
 Validators certify only some commitments. Each builder therefore takes an `executed` block, a `certificate` for that
 height or a later one, and `later`, the commitments after the block up to the certified height. Every builder raises
@@ -13,20 +13,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
-from sequencer.codec import MAX_ARRAY_LENGTH, decode
-from sequencer.crypto.merkle import MerkleTree
-from sequencer.errors import LocalError
 from sequencer.execution.engine.commitments import compute_namespace_entries
-from sequencer.state.state_proof import KeyProof, StateProof
-from sequencer.types.commitment import CertifiedChain, Commitment, CommitmentCertificate
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.data_proof import AbortedBundle, CommittedBundle, DataProof
-from sequencer.types.executed import Decision, ExecutedBlock
-from sequencer.types.item import SignedBundle
-from sequencer.types.leaves import MerklePath, decode_leg_leaf, get_envelope_kind
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
-from sequencer.types.proofs import (
+from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
+from sequencer.protocol.codec import MAX_ARRAY_LENGTH, decode
+from sequencer.protocol.crypto.merkle import MerkleTree
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf, get_envelope_kind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.protocol.results.data_proof import AbortedBundle, CommittedBundle, DataProof
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.protocol.results.proofs import (
     MAX_PROOF_FILE_BYTES,
     AbsenceProof,
     InclusionProof,
@@ -37,6 +36,7 @@ from sequencer.types.proofs import (
     NamespaceInclusion,
     Receipt,
 )
+from sequencer.protocol.state.state_proof import KeyProof, StateProof
 
 
 def build_receipt(

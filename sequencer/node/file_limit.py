@@ -6,7 +6,7 @@ import resource
 from contextlib import suppress
 
 from p2p.protocols import MAX_HANDSHAKES
-from sequencer.errors import LocalError
+from sequencer.protocol.errors import LocalError
 
 STORE_DESCRIPTORS = 64
 """The reserve for segments, snapshots, the index, logs, listeners and the interpreter itself."""

@@ -16,10 +16,10 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.primitives import Height
 from sequencer.replica.statistics import ReplicaStatistics
-from sequencer.types.epoch_change import Membership
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Height
 
 CHECK_INTERVAL_SECONDS = 0.5
 CLOCK_SKEW_WARNING_MS = 2_000

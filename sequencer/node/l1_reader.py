@@ -18,14 +18,14 @@ from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.ethereum import Data, Quantity
 from sequencer.api.results import L1ReaderStatus
-from sequencer.errors import LocalError, SequencerError
-from sequencer.interop.inbox_relay import MAX_SEGMENTS, InboxPosition, InboxRelay
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
+from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, Segment, decode_entry, extend_inbox_hash
+from sequencer.replica.relays.inbox_relay import MAX_SEGMENTS, InboxPosition, InboxRelay
 from sequencer.sdk.abi import decode_result
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, Log
-from sequencer.types.events import L1EntriesFinalized, L1FinalityViolated
-from sequencer.types.inbox import INBOX_EVENT_TOPIC, Segment, decode_entry, extend_inbox_hash
-from sequencer.types.l1 import L1Config
 
 MAX_RETRY_SECONDS = 15.0
 MAX_LOG_BLOCKS = 2_000

@@ -20,14 +20,14 @@ import structlog
 from structlog.processors import JSONRenderer, TimeStamper, add_log_level
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.store.disk import wrap_os_errors
-from sequencer.types.batch import Batch
-from sequencer.types.block import Proposal
-from sequencer.types.commitment import CommitmentVote
-from sequencer.types.peer_messages import Batches, Hello, PeerMessage
-from sequencer.types.primitives import Digest, Epoch, Signature, ValidatorIndex
-from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Vote
+from sequencer.node.store.disk import wrap_os_errors
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.vote import Vote
+from sequencer.protocol.host.peer_messages import Batches, Hello, PeerMessage
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.primitives import Digest, Epoch, Signature, ValidatorIndex
 
 EVENT_LOG_FILE = "events.jsonl"
 WIRE_LOG_FILE = "wire.jsonl"

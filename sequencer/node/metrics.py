@@ -16,13 +16,13 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from p2p.network import Network
-from sequencer.node.driver import Driver
-from sequencer.node.follower_server import FollowerServer
-from sequencer.node.rpc_backend import describe_rollups
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.rpc.node_backend import describe_rollups
+from sequencer.node.runtime.driver import Driver
+from sequencer.node.store.node_store import NodeStore
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items import inbox
 from sequencer.replica.replica import Replica
-from sequencer.store.node_store import NodeStore
-from sequencer.types import inbox
-from sequencer.types.genesis import Genesis
 
 
 @dataclass(frozen=True, eq=False)

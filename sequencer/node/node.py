@@ -28,38 +28,38 @@ from structlog.typing import FilteringBoundLogger
 from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import InvariantViolation, StoreError
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.node.alarm_gate import gate_on_alarm
-from sequencer.node.client_services import check_client, run_client_services
-from sequencer.node.config_file import ConfigError
-from sequencer.node.driver import Core, Driver, run_abandonable
-from sequencer.node.evm_backend import NodeEvmBackend
+from sequencer.node.executor.client_services import check_client, run_client_services
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
-from sequencer.node.follower_server import FollowerServer
-from sequencer.node.gossip import GossipBatcher
 from sequencer.node.health import HealthMonitor
-from sequencer.node.home import Home, check_storage
-from sequencer.node.identity import check_validator_keys, find_executor_identity, make_network_config
-from sequencer.node.key_watcher import watch_key_sets
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import Home, check_storage
+from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
+from sequencer.node.home.key_watcher import watch_key_sets
+from sequencer.node.home.peer_directory import PeerDirectory
+from sequencer.node.http.config import RpcConfig
 from sequencer.node.l1_reader import L1Reader
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
-from sequencer.node.peer_directory import PeerDirectory
-from sequencer.node.publisher import Publisher
-from sequencer.node.router import MessageRouter
-from sequencer.node.rpc_backend import NodeBackend
-from sequencer.node.verdict_gossip import VerdictGossip, VoteTransform
-from sequencer.plugins import load_node_vms
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.peers.gossip import GossipBatcher
+from sequencer.node.peers.router import MessageRouter
+from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
+from sequencer.node.rpc.alarm_gate import gate_on_alarm
+from sequencer.node.rpc.evm_backend import NodeEvmBackend
+from sequencer.node.rpc.node_backend import NodeBackend
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.node.runtime.driver import Core, Driver, run_abandonable
+from sequencer.node.runtime.publisher import Publisher
+from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
+from sequencer.node.store.node_store import NodeStore, StoreOptions
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
-from sequencer.store.disk import Disk, Durability, SyncFile, sync_data
-from sequencer.store.node_store import NodeStore, StoreOptions
-from sequencer.types.genesis import Genesis
+from sequencer.vm.discovery import load_node_vms
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.

@@ -16,8 +16,7 @@ from itertools import count
 import trio
 from prometheus_client import disable_created_metrics
 
-from sequencer.errors import InvariantViolation, StoreError
-from sequencer.node.home import Home
+from sequencer.node.home.home import Home
 from sequencer.node.node import (
     PRODUCTION_HOOKS,
     NodeAddresses,
@@ -26,6 +25,7 @@ from sequencer.node.node import (
     unwrap_exception_group,
 )
 from sequencer.node.signals import list_stop_signals
+from sequencer.protocol.errors import InvariantViolation, StoreError
 
 GC_THRESHOLDS = (10_000, 10, 1_000)
 """Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""

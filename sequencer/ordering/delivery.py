@@ -12,10 +12,10 @@ from itertools import islice, pairwise
 from typing import Protocol
 
 from sequencer.ordering.total_order import compute_batch_order
-from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.primitives import Cut, Digest, Height, Instant, Position, Tip, ValidatorIndex
-from sequencer.types.vote import Certificate
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.primitives import Cut, Digest, Height, Instant, Position, Tip, ValidatorIndex
 
 MAX_PREFETCH_BLOCKS = 8
 """While a block is stalled, batches are also fetched for this many later blocks, so that the round trips overlap."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader
-from sequencer.types.primitives import Digest, ValidatorIndex
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.primitives import Digest, ValidatorIndex
 
 
 def compute_lane_order(epoch_seed: Digest, header: BlockHeader) -> tuple[ValidatorIndex, ...]:

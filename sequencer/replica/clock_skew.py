@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from sequencer.types.primitives import Instant
+from sequencer.protocol.primitives import Instant
 
 SAMPLES = 8
 SAMPLE_INTERVAL_MS = 400

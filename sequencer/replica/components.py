@@ -14,57 +14,57 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
-from sequencer.codec import U64_MAX
-from sequencer.consensus.certifier import CommitmentCertifier
-from sequencer.consensus.core import Consensus
-from sequencer.consensus.evidence_pool import EvidencePool
-from sequencer.consensus.finality import Anchor
-from sequencer.consensus.l1_certifier import L1Certifier
-from sequencer.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
-from sequencer.consensus.vote_signer import VoteSigner
-from sequencer.errors import UnknownEpochError
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.unbonding import get_staking_rules
-from sequencer.interop.accuser import Accuser
-from sequencer.interop.attestation_exchange import AttestationExchange
-from sequencer.interop.inbox_relay import InboxRelay
-from sequencer.interop.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
-from sequencer.interop.ranked_inclusion import RankedInclusion
-from sequencer.lanes.lanes import Lanes
-from sequencer.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
-from sequencer.light.follower import CommitteeFollower
-from sequencer.light.trust import get_trusting_period_ms
-from sequencer.mempool.mempool import Mempool
-from sequencer.mempool.screening import ItemScreen
+from sequencer.ordering.consensus.core import Consensus
+from sequencer.ordering.consensus.finality import Anchor
+from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
+from sequencer.ordering.consensus.vote_signer import VoteSigner
 from sequencer.ordering.delivery import DeliveryQueue
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.ordering.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow, make_spam_window
+from sequencer.ordering.mempool.mempool import Mempool
+from sequencer.ordering.mempool.screening import ItemScreen
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.errors import UnknownEpochError
+from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, PersistVote, Send
+from sequencer.protocol.host.peer_messages import GetBatches, Have, Hello
+from sequencer.protocol.host.recovery import RecordKind, RecoveredState, VoteRecord
+from sequencer.protocol.items.encrypted_bundle import get_block_capacity
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.light.trust import get_trusting_period_ms
+from sequencer.protocol.primitives import Height, Instant, Tip, ValidatorId, ValidatorIndex
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.share_allocation import allocate_shares
+from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.attestation.attestation_exchange import AttestationExchange
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.certification.epoch_end import EpochEnd
+from sequencer.replica.certification.evidence_pool import EvidencePool
+from sequencer.replica.certification.l1_certifier import L1Certifier
+from sequencer.replica.certification.share_exchange import ShareExchange
 from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.epoch_end import EpochEnd
 from sequencer.replica.item_checks import ItemChecks
 from sequencer.replica.pipeline import ExecutionPipeline, classify_items
 from sequencer.replica.recovery import find_own_tip, recover, select_epochs
-from sequencer.replica.share_exchange import ShareExchange
+from sequencer.replica.relays.accuser import Accuser
+from sequencer.replica.relays.inbox_relay import InboxRelay
+from sequencer.replica.relays.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
+from sequencer.replica.relays.ranked_inclusion import RankedInclusion
 from sequencer.replica.snapshot_installer import SnapshotInstaller
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
-from sequencer.sync.block_sync import BlockSync
-from sequencer.sync.epoch_sync import EpochSync
-from sequencer.sync.servers import BlockServer, SnapshotServer
-from sequencer.sync.state_sync import SnapshotNeed, StateSync
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.committee import Committee
-from sequencer.types.effects import BanPeer, Broadcast, Effect, PersistVote, Send
-from sequencer.types.encrypted_bundle import get_block_capacity
-from sequencer.types.epoch_change import Membership
-from sequencer.types.evidence import SignedDigest
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.peer_messages import GetBatches, Have, Hello
-from sequencer.types.primitives import Height, Instant, Tip, ValidatorId, ValidatorIndex
-from sequencer.types.private_keys import PrivateKeys
-from sequencer.types.recovery import RecordKind, RecoveredState, VoteRecord
-from sequencer.types.share_allocation import allocate_shares
-from sequencer.types.signing import SignatureKind
+from sequencer.replica.sync.block_sync import BlockSync
+from sequencer.replica.sync.epoch_sync import EpochSync
+from sequencer.replica.sync.servers import BlockServer, SnapshotServer
+from sequencer.replica.sync.state_sync import SnapshotNeed, StateSync
 
 EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
 """The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""

@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from sequencer.crypto.pvss import derive_public_key
-from sequencer.crypto.signatures import Verifier
-from sequencer.ethereum.transaction import get_address
-from sequencer.execution.vm.definition import VMDefinition
-from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.interop.attester import ExecutorIdentity
-from sequencer.light.trust import TrustedEpoch
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.pvss import derive_public_key
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.light.trust import TrustedEpoch
+from sequencer.protocol.primitives import RollupId, ValidatorIndex
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.share_allocation import allocate_shares
+from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.snapshot_schedule import SnapshotLimits
-from sequencer.types.committee import Committee
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import CheckedItem, check_item
-from sequencer.types.primitives import RollupId, ValidatorIndex
-from sequencer.types.private_keys import PrivateKeys
-from sequencer.types.share_allocation import allocate_shares
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.registry import BUILTIN_VMS
 
 
 @dataclass(frozen=True, slots=True)

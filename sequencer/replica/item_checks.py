@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TypeAlias
 
-from sequencer.mempool.screening import ScreenedItems
-from sequencer.mempool.window import Charge
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.effects import CheckItems, OutputQueue
-from sequencer.types.item import CheckedItem, estimate_decoded_bytes
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES
-from sequencer.types.primitives import Digest, TableBounds, ValidatorIndex
+from sequencer.ordering.mempool.screening import ScreenedItems
+from sequencer.ordering.mempool.window import Charge
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.host.effects import CheckItems, OutputQueue
+from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
+from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES
+from sequencer.protocol.primitives import Digest, TableBounds, ValidatorIndex
 
 MAX_CHECKED_BYTES = 64 << 20
 """The limit on the decoded size of the results that wait for a later block."""

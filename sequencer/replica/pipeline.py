@@ -15,15 +15,12 @@ from dataclasses import dataclass
 
 from msgspec import structs
 
-from sequencer.crypto.signatures import Verifier
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.lanes.spam import ItemClass
 from sequencer.ordering.delivery import DeliveryQueue
-from sequencer.replica.item_checks import CheckedBatch, ItemChecks
-from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.block_layout import BlockLayout
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import (
+from sequencer.ordering.lanes.spam import ItemClass
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.items.item import (
     INVALID_ITEM_KIND,
     CertifiedSegment,
     CheckedItem,
@@ -31,9 +28,12 @@ from sequencer.types.item import (
     ItemKind,
     get_work,
 )
-from sequencer.types.leaves import get_envelope_kind
-from sequencer.types.outcome import ItemResult, Reason, Status
-from sequencer.types.primitives import Digest, Height, Instant, Nonce, ValidatorIndex
+from sequencer.protocol.items.leaves import get_envelope_kind
+from sequencer.protocol.items.outcome import ItemResult, Reason, Status
+from sequencer.protocol.primitives import Digest, Height, Instant, Nonce, ValidatorIndex
+from sequencer.protocol.results.block_layout import BlockLayout
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.item_checks import CheckedBatch, ItemChecks
 
 _UNRELAYED_KINDS = (INVALID_ITEM_KIND, ItemKind.BUNDLE, ItemKind.EVM_BUNDLE)
 _EXEMPT_REASONS = (

@@ -13,14 +13,14 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.batch import decode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
+from sequencer.protocol.items.item import is_inbox_item
+from sequencer.protocol.primitives import Cut, Epoch, Tip, ValidatorIndex
+from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.snapshot_schedule import SnapshotSchedule
-from sequencer.types.batch import decode_payload
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.item import is_inbox_item
-from sequencer.types.primitives import Cut, Epoch, Tip, ValidatorIndex
-from sequencer.types.recovery import EMPTY_RECOVERY, RecordKind, RecoveredState
 
 MAX_REINDEXED_BLOCKS = 64
 """The number of replayed blocks that are indexed again, in case a crash lost the latest index writes."""

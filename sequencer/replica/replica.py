@@ -21,32 +21,23 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from sequencer.consensus.finality import FinalizedHeader
-from sequencer.consensus.vote_history import ViewVotes
-from sequencer.errors import LocalError, PeerError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.interop.client_session import ClientSession
-from sequencer.interop.inbox_relay import InboxRelay
-from sequencer.light.follower import CommitteeFollower
-from sequencer.mempool.evm_index import EvmIndex
-from sequencer.mempool.tables import DroppedTx
-from sequencer.replica.components import Components
-from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, RequeueCheck, SubmissionCheck
-from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_epoch_counters, collect_statistics
-from sequencer.replica.step_loop import StepLoop
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.block import Proposal
-from sequencer.types.commitment import CommitmentCertificate, CommitmentVote
-from sequencer.types.committee import Committee
-from sequencer.types.epoch_change import Membership
-from sequencer.types.evidence import Evidence, SignedDigest
-from sequencer.types.inbox import SegmentVote
-from sequencer.types.item import CheckedItem, ClientItem
-from sequencer.types.l1 import L1Vote
-from sequencer.types.peer_messages import (
+from sequencer.ordering.consensus.finality import FinalizedHeader
+from sequencer.ordering.consensus.vote_history import ViewVotes
+from sequencer.ordering.mempool.evm_index import EvmIndex
+from sequencer.ordering.mempool.tables import DroppedTx
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import Evidence, SignedDigest
+from sequencer.protocol.chain.l1 import L1Vote
+from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.errors import LocalError, PeerError
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
@@ -68,9 +59,26 @@ from sequencer.types.peer_messages import (
     SyncResponse,
     get_message_epoch,
 )
-from sequencer.types.primitives import Address, Digest, Instant, TableBounds, ValidatorId, ValidatorIndex, get_earliest
-from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
-from sequencer.types.vote import Certificate, Vote
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.items.item import CheckedItem, ClientItem
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.primitives import (
+    Address,
+    Digest,
+    Instant,
+    TableBounds,
+    ValidatorId,
+    ValidatorIndex,
+    get_earliest,
+)
+from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.components import Components
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, RequeueCheck, SubmissionCheck
+from sequencer.replica.relays.inbox_relay import InboxRelay
+from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_epoch_counters, collect_statistics
+from sequencer.replica.step_loop import StepLoop
 
 
 class Replica:

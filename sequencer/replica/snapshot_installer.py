@@ -11,14 +11,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping
 
-from sequencer.errors import StoreError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
-from sequencer.execution.vm.definition import VMDefinition
-from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.sync.state_sync import FetchedSnapshot
-from sequencer.types.effects import InstallSnapshot
-from sequencer.types.events import (
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host.effects import InstallSnapshot
+from sequencer.protocol.host.events import (
     Event,
     ExecutorVotesReceived,
     ItemsGossiped,
@@ -27,9 +25,11 @@ from sequencer.types.events import (
     TimerFired,
     estimate_bulk_bytes,
 )
-from sequencer.types.genesis import Genesis
-from sequencer.types.peer_messages import Hello
-from sequencer.types.primitives import ValidatorIndex
+from sequencer.protocol.host.peer_messages import Hello
+from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.replica.sync.state_sync import FetchedSnapshot
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.registry import BUILTIN_VMS
 
 MAX_DEFERRED_MESSAGES = 1_024
 """The limit on network messages deferred during an installation. Further messages are dropped."""

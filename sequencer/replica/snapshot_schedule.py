@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.executed import ExecutedBlock
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.results.executed import ExecutedBlock
 
 STATE_ENTRIES_PER_ITEM = 12
 """The number of state entries whose encoding is amortized over one item."""

@@ -14,12 +14,12 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 
-from sequencer.interop.attester import ExecutorStatus
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
+from sequencer.protocol.primitives import Epoch, Height, TableBounds, View
+from sequencer.replica.attestation.attester import ExecutorStatus
 from sequencer.replica.components import Components
 from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES
-from sequencer.sync.backward_sync import MAX_PROVEN_DIGESTS
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE
-from sequencer.types.primitives import Epoch, Height, TableBounds, View
+from sequencer.replica.sync.backward_sync import MAX_PROVEN_DIGESTS
 
 MAX_PEERS = 5 * MAX_COMMITTEE_SIZE
 """The host connects the members of up to four committees and as many seed peers as one can have (E6)."""

@@ -16,8 +16,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.errors import StoreError
 from sequencer.execution.engine.epoch_end import read_payable_epochs
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.primitives import Height, Instant, ValidatorIndex, get_earliest
 from sequencer.replica.components import Components
 from sequencer.replica.pipeline import (
     FinishedBlock,
@@ -26,12 +30,8 @@ from sequencer.replica.pipeline import (
     map_consumed_sequences,
     sum_gas_used,
 )
-from sequencer.sync.block_sync import MIN_BLOCKED_MS
-from sequencer.sync.state_sync import SnapshotNeed
-from sequencer.types import effects as out
-from sequencer.types.item import ClientItem
-from sequencer.types.primitives import Height, Instant, ValidatorIndex, get_earliest
-from sequencer.types.vote import Vote, VoteKind
+from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
+from sequencer.replica.sync.state_sync import SnapshotNeed
 
 
 class StepLoop:

@@ -10,7 +10,8 @@ Example:
         receipt = await client.transact(builder, alice)
 """
 
-from sequencer.light import ForkError, TrustedEpoch, TrustExpiredError
+from sequencer.protocol.chain.staking import Registration, make_registration
+from sequencer.protocol.light import ForkError, TrustedEpoch, TrustExpiredError
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     Account,
@@ -27,7 +28,6 @@ from sequencer.sdk.errors import DecryptionError
 from sequencer.sdk.faucet import request_funds
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import Sender, open_sender
-from sequencer.types.staking import Registration, make_registration
 
 __all__ = [
     "Account",

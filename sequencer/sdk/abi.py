@@ -12,8 +12,8 @@ from eth_abi.abi import decode, encode, is_encodable, is_encodable_type
 from eth_abi.exceptions import ABITypeError, DecodingError, EncodingError, ParseError
 from eth_abi.grammar import normalize, parse
 
-from sequencer.errors import LocalError
-from sequencer.ethereum.hashing import keccak
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.hashing import keccak
 
 _UNITS = {None: 1, "wei": 1, "gwei": 10**9, "ether": 10**18}
 

@@ -8,7 +8,7 @@ from itertools import cycle
 import anyio
 
 from sequencer.api.stream import BLOCKS_PATH, BlockMessage
-from sequencer.errors import DecodeError, VerificationError
+from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.sdk.epoch_sync import sync_epochs
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier

@@ -17,9 +17,9 @@ import trio
 from anyio.abc import AsyncResource
 from anyio.from_thread import start_blocking_portal
 
-from sequencer.errors import LocalError
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import LocalError
 from sequencer.sdk.client import Client
-from sequencer.types.genesis import Genesis
 
 _ClientT = TypeVar("_ClientT", bound=AsyncResource)
 _T = TypeVar("_T")

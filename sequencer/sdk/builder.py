@@ -12,15 +12,14 @@ from dataclasses import replace
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
-from sequencer.codec import encode
-from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.errors import LocalError
-from sequencer.execution.vm.registry import make_vm_factory
-from sequencer.plugins import load_rollup_vm
-from sequencer.state.state_tree import StateTree
-from sequencer.types.accusation import Offence
-from sequencer.types.bundle import (
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.staking import Registration
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.accusation import Offence
+from sequencer.protocol.items.bundle import (
     ACCUSE,
     BOND,
     MAX_ACCESS_KEYS_PER_LEG,
@@ -41,11 +40,12 @@ from sequencer.types.bundle import (
     Operation,
     OutputReference,
 )
-from sequencer.types.genesis import Genesis, RollupKind
-from sequencer.types.item import SignedBundle
-from sequencer.types.parameters import MAX_ITEM_BYTES
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
-from sequencer.types.staking import Registration
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.discovery import load_rollup_vm
+from sequencer.vm.registry import make_vm_factory
 
 DEFAULT_VALID_HEIGHTS = 1_000
 """The default length of the window in which a bundle can be included, in blocks."""

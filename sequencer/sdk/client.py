@@ -35,9 +35,19 @@ from sequencer.api.results import (
     TransactionStatus,
 )
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_rollup
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import DecodeError, LocalError, VerificationError
-from sequencer.light import (
+from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.staking import Registration
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
+from sequencer.protocol.items.accusation import Offence, make_consensus_offence
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.bundle import MAX_CHANNEL, Bundle
+from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import (
     EvidenceSummary,
     FileVerifier,
     LightClient,
@@ -58,9 +68,11 @@ from sequencer.light import (
     verify_state_proof,
     verify_trusted,
 )
-from sequencer.light.client import DEFAULT_MAX_AGE_SECONDS
-from sequencer.light.committees import VerifiedCommittees
-from sequencer.light.receipts import get_transaction_hashes
+from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS
+from sequencer.protocol.light.committees import VerifiedCommittees
+from sequencer.protocol.light.receipts import get_transaction_hashes
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
+from sequencer.protocol.results.claims import ClaimProof
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
@@ -76,18 +88,6 @@ from sequencer.sdk.errors import (
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
-from sequencer.types.accusation import Offence, make_consensus_offence
-from sequencer.types.assets import make_fee_balance_key, make_sequence_key
-from sequencer.types.attestation import VerdictAttestation
-from sequencer.types.bundle import MAX_CHANNEL, Bundle
-from sequencer.types.claims import ClaimProof
-from sequencer.types.evidence import Equivocation, decode_evidence
-from sequencer.types.genesis import Genesis
-from sequencer.types.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
-from sequencer.types.staking import Registration
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
@@ -182,7 +182,7 @@ class Client(RpcCaller):
         return None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
 
     async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified:
-        """Verify a file with a function of `sequencer.light`, after fetching any committee changes that it needs."""
+        """Verify a file with the light client, after fetching any committee changes that it needs."""
         return await verify_with_sync(self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms()))
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:

@@ -7,25 +7,25 @@ from dataclasses import dataclass, field
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import AccountResponse
-from sequencer.codec import decode
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError
-from sequencer.light.client import LightClient
-from sequencer.light.committees import VerifiedCommittees, verify_committees
+from sequencer.protocol.chain.commitment import CertifiedChain
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.committee import Validators
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
+from sequencer.protocol.items.item import ClientItem, SignedBundle, check_plaintext
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.light.client import LightClient
+from sequencer.protocol.light.committees import VerifiedCommittees, verify_committees
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_ITEM_GAS
+from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import Account, sign_bundle
 from sequencer.sdk.epoch_sync import get_time_ms, verify_with_sync
 from sequencer.sdk.errors import RejectedError
 from sequencer.sdk.transport import RpcCaller
-from sequencer.types import fees
-from sequencer.types.bundle import Bundle, BundleHeader
-from sequencer.types.commitment import CertifiedChain
-from sequencer.types.committee import Validators
-from sequencer.types.encrypted_bundle import make_encrypted_bundle
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import ClientItem, SignedBundle, check_plaintext
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_ITEM_GAS
-from sequencer.types.share_allocation import allocate_shares
 
 MIN_DECLARED_GAS = 1 << 17
 """Transfers of ether and of tokens, and most single swaps, all declare this much."""

@@ -10,13 +10,13 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.results import EpochChangeInfo
-from sequencer.codec import U64_MAX, decode
-from sequencer.errors import UnknownEpochError, VerificationError
-from sequencer.light.client import LightClient
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.codec import U64_MAX, decode
+from sequencer.protocol.errors import UnknownEpochError, VerificationError
+from sequencer.protocol.light.client import LightClient
+from sequencer.protocol.primitives import Epoch
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Backoff, RpcCaller
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.primitives import Epoch
 
 MAX_RETRIES = 5
 _T = TypeVar("_T")

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from sequencer.api.errors import ErrorCode, explain_decryption_abort
 from sequencer.api.results import DROPPED_STATUSES
-from sequencer.errors import SequencerError
-from sequencer.light.receipts import VerifiedReceipt
-from sequencer.types.primitives import Digest
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.light.receipts import VerifiedReceipt
+from sequencer.protocol.primitives import Digest
 
 DEADLINE = "DEADLINE"
 """The reason that the SDK reports when it gives up on a transaction."""
@@ -52,7 +52,7 @@ class RejectedError(ResponseError):
 
     @property
     def reason(self) -> str:
-        """A value of `sequencer.types.outcome.Reason`, such as `BAD_SIGNATURE`, or `DEADLINE`."""
+        """A value of `sequencer.protocol.items.outcome.Reason`, such as `BAD_SIGNATURE`, or `DEADLINE`."""
         return str(self.data.get("reason", ""))
 
     @property

@@ -23,19 +23,35 @@ import anyio
 from anyio.abc import AsyncResource
 from msgspec import Struct, structs
 
+from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
 from sequencer.api.results import DROPPED_STATUSES, AccountResponse
-from sequencer.contracts import CREATE2_DEPLOYER, compute_create2_address
-from sequencer.errors import DecodeError, LocalError, VerificationError
-from sequencer.ethereum.binding import MARKER_GAS, add_marker, compute_binding
-from sequencer.ethereum.block import BASE_FEE
-from sequencer.ethereum.state import Account as EvmAccount
-from sequencer.ethereum.state import make_account_key, read_account
-from sequencer.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
-from sequencer.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
+from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.state import Account as EvmAccount
+from sequencer.protocol.ethereum.state import make_account_key, read_account
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
+from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.client_bundle import make_client_legs
+from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.evm_bundle import (
+    PLAINTEXT_MARKER_ADDRESS,
+    EvmBundle,
+    EvmTerms,
+    compute_evm_bundle_id,
+    encode_evm_item,
+    hash_conditions,
+)
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.builder import DEFAULT_VALID_HEIGHTS, Account
@@ -50,22 +66,6 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.transport import Backoff, Endpoint
-from sequencer.types.bundle import BundleHeader
-from sequencer.types.claims import WITHDRAWALS_ADDRESS
-from sequencer.types.client_bundle import make_client_legs
-from sequencer.types.encrypted_bundle import compute_plaintext_marker
-from sequencer.types.evm_bundle import (
-    PLAINTEXT_MARKER_ADDRESS,
-    EvmBundle,
-    EvmTerms,
-    compute_evm_bundle_id,
-    encode_evm_item,
-    hash_conditions,
-)
-from sequencer.types.genesis import EVM_VM, Genesis, Rollup
-from sequencer.types.inbox import WEI_PER_GWEI
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Digest, Height
 
 DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 import anyio
 
 from sequencer.api.errors import ErrorCode
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.outcome import Reason, Status
+from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError
 from sequencer.sdk.transport import Backoff
-from sequencer.types.bundle import MAX_CHANNEL
-from sequencer.types.genesis import Rollup
-from sequencer.types.outcome import Reason, Status
-from sequencer.types.primitives import Address
 
 if TYPE_CHECKING:
     from sequencer.sdk.evm import Call, EvmClient

@@ -14,16 +14,16 @@ from typing import NamedTuple
 import msgspec
 
 from sequencer.api.stream import BlockMessage
-from sequencer.codec import U64, decode, encode
-from sequencer.crypto.merkle import compute_root
-from sequencer.errors import DecodeError, PeerError, VerificationError
-from sequencer.light.client import LightClient
-from sequencer.light.data import Publication, verify_data
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.codec import U64, decode, encode
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
+from sequencer.protocol.items.item import ItemKind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light.client import LightClient
+from sequencer.protocol.light.data import Publication, verify_data
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.sdk.epoch_sync import get_time_ms
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.item import ItemKind
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 _WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT, ItemKind.ACCUSATION, ItemKind.INBOX)
 """The kinds of item that take effect without adding a leaf to the outcome tree."""

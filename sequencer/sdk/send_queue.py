@@ -22,13 +22,13 @@ from typing import Any
 from msgspec import Struct
 
 from sequencer.api.stream import MAX_REQUEST_BYTES, MAX_REQUEST_ITEMS, SubmitCode, SubmitRequest, SubmitResponse
-from sequencer.errors import DecodeError, LocalError
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items.outcome import Reason, Status
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.errors import DEADLINE
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.transport import Backoff
-from sequencer.types.outcome import Reason, Status
-from sequencer.types.parameters import MAX_ITEM_BYTES
-from sequencer.types.primitives import Address, Digest, Height
 
 PREDECESSOR = "PREDECESSOR"
 CLOSED = "CLOSED"

@@ -14,15 +14,15 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
-from sequencer.errors import DecodeError, LocalError
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, UnreachableError
 from sequencer.sdk.finality import FinalBlock
 from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
-from sequencer.types.item import ClientItem
-from sequencer.types.primitives import Address, Digest, Height
 
 KEEP_ALIVE_SECONDS = 5.0
 TIMER_SECONDS = 0.1

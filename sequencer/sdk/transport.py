@@ -25,7 +25,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.methods import Method, ParamsT, ResultT
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
-from sequencer.codec import decode, encode
+from sequencer.protocol.codec import decode, encode
 from sequencer.sdk.errors import RejectedError, ResponseError, UnreachableError
 
 CONNECT_TIMEOUT_SECONDS = 2.0

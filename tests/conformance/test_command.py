@@ -15,8 +15,8 @@ import psutil
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.conformance.comparison import find_difference
-from sequencer.conformance.vectors import read_vectors
+from sequencer.testing.conformance.comparison import find_difference
+from sequencer.testing.conformance.vectors import read_vectors
 from tests.support.repository import ROOT
 
 PYTHON = shlex.quote(sys.executable)

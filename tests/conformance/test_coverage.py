@@ -22,7 +22,7 @@ def test_coverage_table_is_current() -> None:
 def exists(check: str) -> bool:
     kind, _, name = check.partition(": ")
     if kind == "simulator":
-        return (ROOT / "sequencer/simulation" / f"{name}.py").exists()
+        return (ROOT / "sequencer/testing/simulation" / f"{name}.py").exists()
     path, _, test = name.partition("::")
     return (ROOT / path).is_file() and re.search(rf"def {re.escape(test)}\(", (ROOT / path).read_text()) is not None
 

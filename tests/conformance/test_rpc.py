@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.conformance.rpc.checks import GROUPS
+from sequencer.testing.conformance.rpc.checks import GROUPS
 from sequencer_spec.generators.coverage import read_coverage
 from tests.support.devnet import start_devnet
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from sequencer.conformance.handlers import find_handlers
-from sequencer.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, read_vectors
+from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, read_vectors
 from sequencer_spec.generators import discovery
 from sequencer_spec.generators.case import render_vectors
 

@@ -14,18 +14,18 @@ import trio
 from p2p.memory import MemoryNetwork
 from p2p.protocols import ChannelName, TopicName
 from sequencer.cli.main import main
-from sequencer.crypto.pvss import POINT_BYTES, Ciphertext
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.crypto.pvss import POINT_BYTES, Ciphertext
+from sequencer.protocol.host.peer_messages import Channel, PeerMessage, decode_message
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.encrypted_bundle import compute_label
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import BundleBuilder, operation
 from sequencer.sdk.client import Client
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.block import Proposal
-from sequencer.types.bundle import Bundle
-from sequencer.types.encrypted_bundle import compute_label
-from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.outcome import Status
-from sequencer.types.peer_messages import Channel, PeerMessage, decode_message
-from sequencer.types.share_allocation import allocate_shares
-from sequencer.types.vote import Vote, VoteKind
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.waiting import wait_until
 

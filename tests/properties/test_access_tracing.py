@@ -7,17 +7,17 @@ from itertools import product
 
 import pytest
 
-from sequencer.execution.vm.interface import BlockContext, LegFailure
-from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
-from sequencer.simulation.reference import translate
-from sequencer.state.state_tree import build_tree
-from sequencer.types.bundle import Argument, Operation, OutputReference
-from sequencer.types.l1 import L1Config
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.items.bundle import Argument, Operation, OutputReference
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.testing.simulation.reference import translate
+from sequencer.vm.interface import BlockContext, LegFailure
+from sequencer.vm.registry import BUILTIN_VMS, make_vm_factories
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import Genesis
-from tests.support.execution import ALICE, BETA, BOB, GENESIS, EngineHarness, make_leg
+from tests.support.core.execution import ALICE, BETA, BOB, GENESIS, EngineHarness, make_leg
 
 VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
 

@@ -8,21 +8,27 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.errors import DecodeError
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.evidence import EvidenceKind, SignedDigest, decode_evidence, encode_evidence
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.effects import Broadcast, Send, StoreEvidence
+from sequencer.protocol.host.events import MessageReceived, PeerConnected
+from sequencer.protocol.host.peer_messages import (
+    EvidenceMessage,
+    PeerMessage,
+    decode_message,
+    encode_message,
+    get_channel,
+)
+from sequencer.protocol.primitives import Digest, Tip
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
-from sequencer.types.batch import Batch
-from sequencer.types.commitment import CommitmentVote
-from sequencer.types.effects import Broadcast, Send, StoreEvidence
-from sequencer.types.events import MessageReceived, PeerConnected
-from sequencer.types.evidence import EvidenceKind, SignedDigest, decode_evidence, encode_evidence
-from sequencer.types.peer_messages import EvidenceMessage, PeerMessage, decode_message, encode_message, get_channel
-from sequencer.types.primitives import Digest, Tip
-from sequencer.types.private_keys import PrivateKeys
-from sequencer.types.signing import SignatureKind
-from sequencer.types.vote import Vote, VoteKind
-from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
+from tests.support.core.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
 
 SIGNERS = SigningCommittee()
 BYZANTINE = 3

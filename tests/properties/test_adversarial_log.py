@@ -13,13 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.errors import StoreError
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import TentativeRun
-from sequencer.types.attestation import (
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.items.attestation import (
     Attestation,
     HeartbeatAttestation,
     LegOutput,
@@ -28,11 +28,11 @@ from sequencer.types.attestation import (
     VerdictAttestation,
     compute_assumption,
 )
-from sequencer.types.bundle import Bundle, Leg, Operation, OutputReference
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import RollupId
-from tests.support.execution import ACCOUNTS, ALPHA, BETA, BOB, FEE_BALANCE, GAMMA, make_leg, set_key, transfer
-from tests.support.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, declare
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation, OutputReference
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import RollupId
+from tests.support.core.execution import ACCOUNTS, ALPHA, BETA, BOB, FEE_BALANCE, GAMMA, make_leg, set_key, transfer
+from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, declare
 
 ROLLUPS = (ALPHA, BETA, GAMMA, DELTA, EPSILON)
 EXTERNAL = (DELTA, EPSILON)

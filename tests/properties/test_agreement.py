@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from sequencer.consensus import voting_rules
-from sequencer.consensus.view_record import ViewRecord
-from sequencer.errors import InvariantViolation
-from sequencer.types.committee import Committee
-from sequencer.types.primitives import ValidatorIndex, View
-from sequencer.types.recovery import RecordKind
-from tests.support.consensus_adversary import BYZANTINE, AdversarialRun, HonestValidator
+from sequencer.ordering.consensus import voting_rules
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.primitives import ValidatorIndex, View
+from tests.support.core.consensus_adversary import BYZANTINE, AdversarialRun, HonestValidator
 
 SEEDS = 30
 CONTROL_SEEDS = 200

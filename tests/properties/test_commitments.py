@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.simulation.external.generator import LogGenerator, draw_config
-from sequencer.types.outcome import Status
+from sequencer.protocol.items.outcome import Status
+from sequencer.testing.simulation.log_fuzzer.generator import LogGenerator, draw_config
 
 
 @pytest.mark.parametrize("has_false_verdicts", [False, True])

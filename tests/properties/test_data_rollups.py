@@ -6,13 +6,13 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-from sequencer.simulation.external.oracle import VerdictOracle
-from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.types.bundle import Bundle, HeightWindow, Leg, NonceIs
-from sequencer.types.outcome import Status
-from tests.support.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
-from tests.support.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
-from tests.support.external_rollups import DELTA, Item, write_leg
+from sequencer.protocol.items.bundle import Bundle, HeightWindow, Leg, NonceIs
+from sequencer.protocol.items.outcome import Status
+from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
+from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
+from tests.support.core.external_rollups import DELTA, Item, write_leg
 
 
 def draw_data_leg(random: Random) -> Leg:

@@ -7,11 +7,11 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.execution.vm.interface import LegFailure
-from sequencer.types.item import CheckedItem, SignedBundle
-from sequencer.types.outcome import Status
-from tests.support.execution import EngineHarness
-from tests.support.random_log import make_log
+from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.vm.interface import LegFailure
+from tests.support.core.execution import EngineHarness
+from tests.support.core.random_log import make_log
 
 SEEDS = st.integers(0, 2**32 - 1)
 

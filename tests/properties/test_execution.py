@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 
 from sequencer.execution.atomicity import decisions, system_state
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.vm.builtin import amm, conditions, context
-from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.state.journal import Journal
-from sequencer.types import fees
-from sequencer.types.outcome import Status
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.builtin import amm, conditions, context
+from sequencer.vm.evaluation import Evaluation
 from sequencer_spec.execution import interpreter
-from tests.support.execution import GENESIS, EngineHarness
-from tests.support.random_log import check_log, make_log
+from tests.support.core.execution import GENESIS, EngineHarness
+from tests.support.core.random_log import check_log, make_log
 
 SEEDS = st.integers(0, 2**32 - 1)
 CONTROL_SEEDS = range(25)

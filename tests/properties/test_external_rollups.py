@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 
-from sequencer.simulation.external.case import NODES, SUBSETS, Case, run_case
-from sequencer.simulation.external.generator import CaseConfig
+from sequencer.testing.simulation.log_fuzzer.case import NODES, SUBSETS, Case, run_case
+from sequencer.testing.simulation.log_fuzzer.generator import CaseConfig
 
 CASES_EACH = 50
 """Number of cases for each set of external rollups."""

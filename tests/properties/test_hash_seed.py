@@ -9,8 +9,8 @@ import sys
 from tests.support.repository import ROOT
 
 PROGRAM = """
-from tests.support.execution import EngineHarness
-from tests.support.random_log import make_log
+from tests.support.core.execution import EngineHarness
+from tests.support.core.random_log import make_log
 harness = EngineHarness()
 for items in make_log(7):
     harness.execute_items(items)

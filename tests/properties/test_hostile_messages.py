@@ -10,13 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.codec import decode_untyped
-from sequencer.errors import DecodeError
-from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.replica import Replica
-from sequencer.types.effects import RaiseAlarm
-from sequencer.types.events import MessageReceived, PeerConnected
-from sequencer.types.peer_messages import (
+from sequencer.protocol.codec import decode_untyped
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.effects import RaiseAlarm
+from sequencer.protocol.host.events import MessageReceived, PeerConnected
+from sequencer.protocol.host.peer_messages import (
     Channel,
     EvidenceMessage,
     PeerMessage,
@@ -25,10 +23,12 @@ from sequencer.types.peer_messages import (
     get_channel,
     peek_message_type,
 )
-from sequencer.types.private_keys import PrivateKeys
-from tests.support.committee import VERIFY, SigningCommittee, at, make_signer, name_digest
-from tests.unit.types.test_evidence import NOTARIZE, make_equivocation, make_invalid_proposal, sign_digest
-from tests.unit.types.test_peer_messages import MESSAGES
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from tests.support.core.committee import VERIFY, SigningCommittee, at, make_signer, name_digest
+from tests.unit.protocol.test_evidence import NOTARIZE, make_equivocation, make_invalid_proposal, sign_digest
+from tests.unit.protocol.test_peer_messages import MESSAGES
 
 VALIDATORS = SigningCommittee()
 HOSTILE: tuple[object, ...] = (
@@ -159,6 +159,6 @@ def test_G4_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataOb
 
 
 def test_fuzzing_detects_a_decoder_that_leaks_another_exception(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.codec.translate_error", lambda error, *_: RuntimeError(error))
+    monkeypatch.setattr("sequencer.protocol.codec.translate_error", lambda error, *_: RuntimeError(error))
     with pytest.raises(RuntimeError):
         test_G4_message_with_any_field_replaced_is_rejected_or_harmless("SyncRequest")

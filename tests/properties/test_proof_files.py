@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.errors import VerificationError
-from tests.support.proof_files import PROOF_FILES, verify
+from sequencer.protocol.errors import VerificationError
+from tests.support.core.proof_files import PROOF_FILES, verify
 
 GENUINE = {name: make() for name, make in PROOF_FILES.items()}
 EDITS = st.lists(st.tuples(st.integers(0, 4_000), st.integers(0, 2), st.binary(max_size=3)), min_size=1, max_size=4)

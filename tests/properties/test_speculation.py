@@ -9,15 +9,15 @@ from random import Random
 
 import pytest
 
-from sequencer.interop.speculation import Speculation
-from sequencer.simulation.external.case import make_config
-from sequencer.simulation.external.generator import Items, LogGenerator
-from sequencer.simulation.external.nodes import ExecutionNode
-from sequencer.simulation.external.oracle import VerdictOracle
-from sequencer.types.attestation import Verdict, VerdictAttestation
-from sequencer.types.block import BlockHeader
-from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.replica.attestation.speculation import Speculation
+from sequencer.testing.simulation.log_fuzzer.case import make_config
+from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
+from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
+from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
 from sequencer_spec.execution.legs import get_inputs
 
 CASES = 14

@@ -8,10 +8,10 @@ from random import Random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.errors import VerificationError
-from sequencer.state.state_tree import StateTree, build_tree
-from sequencer.state.tree_proof import TreeProof, prove
-from sequencer.types.primitives import Digest, StateValue
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.primitives import Digest, StateValue
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.protocol.state.tree_proof import TreeProof, prove
 
 KEYS = st.integers(0, 200).map(lambda number: f"kv/{number}")
 VALUES = st.none() | st.integers(1, 2**64 - 1) | st.binary(min_size=1, max_size=5)

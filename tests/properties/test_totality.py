@@ -7,8 +7,7 @@ from dataclasses import replace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.types.bundle import (
+from sequencer.protocol.items.bundle import (
     AccessMode,
     AtLeast,
     Condition,
@@ -21,10 +20,11 @@ from sequencer.types.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.primitives import RollupId, StateValue
-from tests.support.execution import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, EngineHarness, verify_token
-from tests.support.random_log import assert_equal_states
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.primitives import RollupId, StateValue
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, EngineHarness, verify_token
+from tests.support.core.random_log import assert_equal_states
 
 U64 = 2**64 - 1
 EDGE_VALUES: dict[str, StateValue] = {

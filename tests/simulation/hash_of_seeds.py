@@ -11,8 +11,8 @@ from typing import Any
 from unittest.mock import patch
 
 from sequencer.ordering import delivery, total_order
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import Campaign, simulate
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import Campaign, simulate
 
 SEEDS = 2
 

@@ -13,9 +13,9 @@ from scripts.benchmarks.baselines import BASELINES, run_design
 from scripts.benchmarks.contention import run_coordinator, sign_item
 from scripts.benchmarks.harness import ExecutionHarness, get_address, make_genesis
 from scripts.benchmarks.workload import ACCOUNTS, WorkloadOptions, compute_ceiling_pct, draw_blocks
-from sequencer.interop.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
-from sequencer.types.bundle import AccessMode, Leg, Operation
-from sequencer.types.item import SignedBundle
+from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 
 
 def test_coordinator_commits_more_bundles_than_every_baseline_under_contention(

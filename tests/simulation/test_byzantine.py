@@ -7,15 +7,15 @@ import random
 
 import pytest
 
-from sequencer import byzantine
-from sequencer.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.cli.main import main
-from sequencer.simulation import byzantine as simulated_byzantine
-from sequencer.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import run_seed
-from sequencer.simulation.simulator import Simulation
-from sequencer.types.peer_messages import decode_message, encode_message, get_channel
+from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_channel
+from sequencer.testing import byzantine
+from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
+from sequencer.testing.simulation import byzantine as simulated_byzantine
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.simulator import Simulation
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
 SUPPORT_MODULES = {"behaviour", "adversary", "core", "host", "node", "registry"}

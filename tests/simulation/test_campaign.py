@@ -7,12 +7,12 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from sequencer.simulation.mutants.catalogue import MUTANTS
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.report import format_command, format_failure
-from sequencer.simulation.runner import Campaign, CampaignResult, run_seed, simulate
-from sequencer.simulation.simulator import compute_event_limit
-from sequencer.simulation.trace import LAST_ACTIONS
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.report import format_command, format_failure
+from sequencer.testing.simulation.runner import Campaign, CampaignResult, run_seed, simulate
+from sequencer.testing.simulation.simulator import compute_event_limit
+from sequencer.testing.simulation.trace import LAST_ACTIONS
 
 
 def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[int, ...] = ()) -> CampaignResult:

@@ -5,34 +5,38 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from sequencer.simulation.checkers.agreement import CertificateChecker, PrefixChecker
-from sequencer.simulation.checkers.availability import AvailabilityChecker, HaveChecker, VoteAvailabilityChecker
-from sequencer.simulation.checkers.commitments import CommitmentChecker
-from sequencer.simulation.checkers.history import RunHistory
-from sequencer.simulation.checkers.progress import (
+from sequencer.protocol.chain.batch import encode_payload
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.host.effects import PersistVote, RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.protocol.host.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import compute_item_id
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import Tip
+from sequencer.protocol.signing import encode_signers
+from sequencer.testing.simulation.checkers.agreement import CertificateChecker, PrefixChecker
+from sequencer.testing.simulation.checkers.commitments import CommitmentChecker
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.progress import (
     MAX_FORGED,
     BanChecker,
     InclusionChecker,
     NodeHealthChecker,
     ProgressChecker,
 )
-from sequencer.simulation.checkers.submissions import SubmissionChecker
-from sequencer.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
-from sequencer.simulation.runtime.scheduler import SECOND
-from sequencer.simulation.runtime.signatures import SimulatedScheme
-from sequencer.types.batch import encode_payload
-from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.bundle import Bundle
-from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.effects import PersistVote, RespondToSubmission, SubmissionResult, SubmissionStatus
-from sequencer.types.item import compute_item_id
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.peer_messages import PROTOCOL_VERSION, Have, HaveEntry, Hello
-from sequencer.types.primitives import Tip
-from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.signing import encode_signers
-from sequencer.types.vote import Certificate, Vote, VoteKind
-from tests.support.checkers import CheckerHarness, make_batch
+from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
+from sequencer.testing.simulation.checkers.validator.availability import (
+    AvailabilityChecker,
+    HaveChecker,
+    VoteAvailabilityChecker,
+)
+from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from tests.support.core.checkers import CheckerHarness, make_batch
 
 A, B = bytes([1]) * 32, bytes([2]) * 32
 NO_DELIVERED = (0, 0, 0, 0)

@@ -11,10 +11,10 @@ import pytest
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.simulate import NetworkFlags
-from sequencer.simulation.mutants.catalogue import MUTANTS
-from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.replay import Replay, write_replay
-from sequencer.simulation.report import format_command
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.testing.simulation.replay import Replay, write_replay
+from sequencer.testing.simulation.report import format_command
 from tests.support.cli import parse_arguments
 
 FIELDS = {

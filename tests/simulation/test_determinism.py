@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import Campaign, simulate
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import Campaign, simulate
 
 ROOT = Path(__file__).resolve().parents[2]
 

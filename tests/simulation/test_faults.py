@@ -7,22 +7,22 @@ import random
 import msgspec
 import pytest
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.errors import LocalError
-from sequencer.simulation.faults.fault import Fault
-from sequencer.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
-from sequencer.simulation.faults.roles import Roles
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import run_seed
-from sequencer.simulation.runtime.clock import NodeClock
-from sequencer.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
-from sequencer.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
-from sequencer.simulation.runtime.store import SimulatedStore
-from sequencer.simulation.simulator import Simulation
-from sequencer.types.effects import Broadcast, PersistVote
-from sequencer.types.peer_messages import Have, PeerMessage
-from sequencer.types.recovery import RecordKind, VoteRecord
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.effects import Broadcast, PersistVote
+from sequencer.protocol.host.peer_messages import Have, PeerMessage
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
+from sequencer.testing.simulation.faults.roles import Roles
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.clock import NodeClock
+from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.store import SimulatedStore
+from sequencer.testing.simulation.simulator import Simulation
 
 ROLES = Roles(frozenset(), frozenset({1}))
 SINGLE = {

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.consensus import certifier
-from sequencer.simulation.checkers.bounds import BoundsChecker
-from sequencer.simulation.floods.registry import FLOODS, Flood, run_flood
-from tests.support.checkers import CheckerHarness
+from sequencer.replica.certification import certifier
+from sequencer.testing.simulation.checkers.bounds import BoundsChecker
+from sequencer.testing.simulation.floods.registry import FLOODS, Flood, run_flood
+from tests.support.core.checkers import CheckerHarness
 
 SLOW = {"long_chain", "unknown_bundles", "sequence_gaps", "waiting_requests", "large_transactions"}
 

@@ -8,9 +8,10 @@ from dataclasses import replace
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.errors import LocalError
-from sequencer.simulation import latency
-from sequencer.simulation.latency import (
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.testing.simulation import latency
+from sequencer.testing.simulation.latency import (
     REGIONS,
     ROUND_TRIPS_MS,
     LatencyOptions,
@@ -18,7 +19,6 @@ from sequencer.simulation.latency import (
     get_delay_us,
     measure_latency,
 )
-from sequencer.types.peer_messages import PeerMessage
 
 DELAY_MS = 100
 SIZES = [4, pytest.param(10, marks=pytest.mark.slow)]

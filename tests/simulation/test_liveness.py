@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runtime.network import LOST
-from sequencer.simulation.runtime.scheduler import SECOND
-from sequencer.simulation.simulator import Simulation
-from sequencer.types.block import Proposal
-from sequencer.types.parameters import Parameters
-from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage
-from sequencer.types.vote import Vote, VoteKind
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage
+from sequencer.protocol.parameters import Parameters
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runtime.network import LOST
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import Simulation
 
 FAULTY = 3
 

@@ -8,15 +8,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from sequencer.errors import LocalError
-from sequencer.simulation.checkers.history import Violation
-from sequencer.simulation.faults.fault import Fault
-from sequencer.simulation.minimiser import MAX_RUNS, minimise
-from sequencer.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
-from sequencer.simulation.replay import Replay, read_replay, write_replay
-from sequencer.simulation.runner import run_seed
-from sequencer.simulation.runtime.scheduler import HEAL_US
-from sequencer.simulation.simulator import SeedResult
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.minimiser import MAX_RUNS, minimise
+from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.testing.simulation.replay import Replay, read_replay, write_replay
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US
+from sequencer.testing.simulation.simulator import SeedResult
 
 PLAN = tuple(Fault("crash", number, number, number + 1, (number % 4,)) for number in range(20))
 CLEAN = run_seed(3, SimulationOptions(plan=()))

@@ -9,26 +9,26 @@ from typing import cast
 
 import pytest
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.simulation.checkers.decisions import VoteMonitor
-from sequencer.simulation.checkers.forwarding import ForwardingMonitor
-from sequencer.simulation.checkers.model import SYNC_TIMEOUT_MS, ModelTracker
-from sequencer.simulation.checkers.timing import TimeoutMonitor
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import run_seed
-from sequencer.simulation.runtime.node import SimulatedNode
-from sequencer.simulation.runtime.scheduler import HEAL_US
-from sequencer.types.block import FinalizedBlock, Proposal
-from sequencer.types.effects import Broadcast, Effect, InstallSnapshot, Send
-from sequencer.types.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
-from sequencer.types.peer_messages import MAX_SYNC_BLOCKS, PeerMessage, SyncRequest, SyncResponse
-from sequencer.types.primitives import Digest, View
-from sequencer.types.recovery import EMPTY_RECOVERY
-from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
-from sequencer.types.snapshot import SnapshotManifest
-from sequencer.types.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.chain.block import FinalizedBlock, Proposal
+from sequencer.protocol.chain.snapshot import SnapshotManifest
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host.effects import Broadcast, Effect, InstallSnapshot, Send
+from sequencer.protocol.host.events import Event, MessageReceived, PeerDisconnected, SnapshotInstalled, TimerFired
+from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, PeerMessage, SyncRequest, SyncResponse
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY
+from sequencer.protocol.primitives import Digest, View
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.testing.simulation.checkers.validator.decisions import VoteMonitor
+from sequencer.testing.simulation.checkers.validator.forwarding import ForwardingMonitor
+from sequencer.testing.simulation.checkers.validator.knowledge import SYNC_TIMEOUT_MS, ModelTracker
+from sequencer.testing.simulation.checkers.validator.timing import TimeoutMonitor
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer_spec.consensus.voting import MAX_FUTURE_VIEWS
-from tests.support.checkers import CheckerHarness
+from tests.support.core.checkers import CheckerHarness
 
 A = bytes([1]) * 32
 BYZANTINE = 3

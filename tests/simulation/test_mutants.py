@@ -7,9 +7,9 @@ from statistics import median
 
 import pytest
 
-from sequencer.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
-from sequencer.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
-from sequencer.simulation.mutants.runner import LIVENESS_RULES, run_mutant
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
+from sequencer.testing.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
+from sequencer.testing.simulation.mutants.runner import LIVENESS_RULES, run_mutant
 
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
     tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()

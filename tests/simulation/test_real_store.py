@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import pytest
 
-from sequencer.simulation.faults.disk import CORRUPTING_FAULTS
-from sequencer.simulation.faults.plan import ALL_FAULTS
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import run_seed
-from sequencer.simulation.simulator import SeedResult
+from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
+from sequencer.testing.simulation.faults.plan import ALL_FAULTS
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.simulator import SeedResult
 from tests.support.real_store import real_stores
 
 FAULTS = tuple(kind for kind in ALL_FAULTS if kind not in CORRUPTING_FAULTS)

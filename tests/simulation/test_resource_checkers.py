@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.simulation.checkers.amplification import MAX_REQUESTS, WINDOW_RETRIES, AmplificationChecker
-from sequencer.simulation.faults.clocks import RATES
-from sequencer.simulation.runtime.crash_points import CrashPoint, ScheduledCrash
-from sequencer.simulation.runtime.scheduler import MILLISECOND
-from sequencer.simulation.scenarios import ScenarioHarness
-from sequencer.types.effects import Broadcast, PersistVote, Send
-from sequencer.types.parameters import Parameters
-from sequencer.types.peer_messages import Batches, GetBatches, Have, PeerMessage, SyncRequest
-from sequencer.types.recovery import RecordKind, VoteRecord
-from tests.support.checkers import CheckerHarness, make_batch
+from sequencer.protocol.host.effects import Broadcast, PersistVote, Send
+from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, PeerMessage, SyncRequest
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.parameters import Parameters
+from sequencer.testing.simulation.checkers.amplification import MAX_REQUESTS, WINDOW_RETRIES, AmplificationChecker
+from sequencer.testing.simulation.faults.clocks import RATES
+from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
+from sequencer.testing.simulation.scenarios import ScenarioHarness
+from tests.support.core.checkers import CheckerHarness, make_batch
 
 A = bytes([1]) * 32
 RESPONSE = Batches(2, (make_batch(2, 3), make_batch(2, 2)))

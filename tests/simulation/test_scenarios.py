@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.simulation import scenarios
-from sequencer.simulation.mutants.catalogue import MUTANTS
-from sequencer.simulation.mutants.runner import run_mutant_scenario
-from sequencer.simulation.scenarios import (
+from sequencer.testing.simulation import scenarios
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+from sequencer.testing.simulation.mutants.runner import run_mutant_scenario
+from sequencer.testing.simulation.scenarios import (
     PASSED,
     DirectedScenario,
     run_scenario,

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.consensus.core import Consensus
-from sequencer.lanes.state import LanesOutput
+from sequencer.ordering.consensus.core import Consensus
+from sequencer.ordering.lanes.state import LanesOutput
+from sequencer.protocol.chain.vote import Vote
+from sequencer.protocol.host.effects import Effect
+from sequencer.protocol.host.events import Event
+from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.replica.replica import Replica
-from sequencer.simulation.options import SimulationOptions
-from sequencer.simulation.runner import run_seed
-from sequencer.types.effects import Effect
-from sequencer.types.events import Event
-from sequencer.types.primitives import Instant, ValidatorIndex
-from sequencer.types.vote import Vote
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
 
 SEEDS = (3, 109)
 """Seed 109 once exposed a missed step when the wall clock jumped while a proposal waited for its timestamp."""

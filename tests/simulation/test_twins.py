@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from sequencer.simulation.twins import (
+from sequencer.testing.simulation.twins import (
     BOTH,
     FIRST_TWIN,
     SECOND_TWIN,

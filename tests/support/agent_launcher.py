@@ -16,10 +16,10 @@ from unittest.mock import patch
 
 import trio
 
+from examples.markets.rebalancer import Policy, Progress, open_agent
+from examples.markets.routing import Holding
 from sequencer.api import methods
-from sequencer.examples.rebalancer import Policy, Progress, open_agent
 from sequencer.sdk import Account, Client
-from sequencer.sdk.routing import Holding
 from sequencer.sdk.transport import Params
 
 OWNER = Account(bytes([77]) * 32)

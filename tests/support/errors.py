@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from sequencer.errors import SequencerError
+from sequencer.protocol.errors import SequencerError
 
 
 @contextmanager

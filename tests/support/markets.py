@@ -6,18 +6,18 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.execution.vm.builtin.amm import make_reserve_key
-from sequencer.execution.vm.builtin.transfer import make_balance_key
+from examples.markets.routing import Holding, Pool, Quote, Route, build_fill
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, sign_bundle
-from sequencer.sdk.routing import Holding, Pool, Quote, Route, build_fill
-from sequencer.types.bundle import Bundle, Operation
-from sequencer.types.genesis import Rollup, RollupKind
-from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Address
-from tests.support.execution import ACCOUNTS, BALANCE, GENESIS, EngineHarness, make_leg
+from sequencer.vm.builtin.amm import make_reserve_key
+from sequencer.vm.builtin.transfer import make_balance_key
+from tests.support.core.execution import ACCOUNTS, BALANCE, GENESIS, EngineHarness, make_leg
 
 ROLLUPS = {"alpha": 1, "beta": 2, "gamma": 3}
 ASSETS = ("A", "B", "C", "D")

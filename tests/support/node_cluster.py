@@ -14,22 +14,22 @@ import httpx
 import trio
 
 from p2p.memory import MemoryHub
-from sequencer.devnet.configs import get_public_addresses, make_configs, write_homes
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.errors import InvariantViolation, StoreError
-from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.light import VerifiedReceipt
-from sequencer.node.byzantine import add_behaviours
-from sequencer.node.config import NodeConfig, P2pConfig
-from sequencer.node.config_file import override
-from sequencer.node.home import Home, NodeKeys, read_home, write_home
+from sequencer.node.home.config import NodeConfig, P2pConfig
+from sequencer.node.home.config_file import override
+from sequencer.node.home.home import Home, NodeKeys, read_home, write_home
 from sequencer.node.logs import EVENT_LOG_FILE
 from sequencer.node.node import NetworkFactory, NodeAddresses, NodeHooks, run_node, unwrap_exception_group
+from sequencer.node.store.disk import SyncFile, sync_data
+from sequencer.node.store.vote_log import read_records
+from sequencer.protocol.errors import InvariantViolation, StoreError
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.store.disk import SyncFile, sync_data
-from sequencer.store.vote_log import read_records
-from sequencer.types.recovery import RecordKind, VoteRecord
+from sequencer.testing.byzantine.node_hooks import add_behaviours
+from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.vm.builtin.transfer import make_balance_key
 
 NAMES = ("val0", "val1", "val2", "val3")
 

@@ -9,13 +9,15 @@ from contextlib import nullcontext
 import trio
 from prometheus_client import CollectorRegistry
 
-from sequencer.node.driver import Driver
-from sequencer.store.interface import StoreEffect
-from sequencer.types.attestation import ExecutorVote
-from sequencer.types.batch import Batch
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.effects import (
+from sequencer.node.runtime.driver import Driver
+from sequencer.node.store.interface import StoreEffect
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.host.effects import (
     Effect,
     LoadBatches,
     LoadEpochChanges,
@@ -24,8 +26,7 @@ from sequencer.types.effects import (
     SaveSnapshot,
     Send,
 )
-from sequencer.types.epoch_change import Membership
-from sequencer.types.events import (
+from sequencer.protocol.host.events import (
     BatchesLoaded,
     BlocksLoaded,
     EpochChangesLoaded,
@@ -33,12 +34,11 @@ from sequencer.types.events import (
     SnapshotChunkLoaded,
     SnapshotLoaded,
 )
-from sequencer.types.evidence import Evidence
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.genesis import ItemRules
-from sequencer.types.peer_messages import GetBlockHeaders, PeerMessage
-from sequencer.types.primitives import Height, Instant, ValidatorIndex
-from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.primitives import Height, Instant, ValidatorIndex
+from sequencer.protocol.results.executed import ExecutedBlock
 
 
 class ScriptedCore:

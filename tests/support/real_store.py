@@ -15,18 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.replica.config import ReplicaConfig
-from sequencer.simulation.runtime.corruption import frame_record, frame_vote
-from sequencer.simulation.runtime.node import Environment, SimulatedNode
-from sequencer.simulation.runtime.scheduler import MILLISECOND
-from sequencer.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
-from sequencer.store.disk import Disk, Durability
-from sequencer.store.interface import StoreEffect
-from sequencer.store.node_store import NodeStore, StoreOptions, initialize_store
-from sequencer.types.batch import Batch
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.effects import (
+from sequencer.node.store.disk import Disk, Durability
+from sequencer.node.store.interface import StoreEffect
+from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
     LoadBatches,
@@ -43,11 +40,14 @@ from sequencer.types.effects import (
     StoreEvidence,
     StoreExecution,
 )
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.events import EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import Digest
-from sequencer.types.recovery import RecoveredState, VoteRecord
+from sequencer.protocol.host.events import EpochChangesLoaded, SnapshotChunkLoaded, SnapshotLoaded
+from sequencer.protocol.host.recovery import RecoveredState, VoteRecord
+from sequencer.protocol.primitives import Digest
+from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.simulation.runtime.corruption import frame_record, frame_vote
+from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
+from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
 
 # These limits are far below the defaults, so that a one-minute run rotates and prunes segments.
 MAX_VOTE_LOG_RECORDS = 64
@@ -193,6 +193,8 @@ class NodeOnRealStore(SimulatedNode):
 def real_stores(directory: Path) -> Iterator[None]:
     """Give each correct validator a store under `directory`. Create only one simulation inside the context."""
     with pytest.MonkeyPatch.context() as patch, ExitStack() as homes:
-        patch.setattr("sequencer.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, directory, homes))
-        patch.setattr("sequencer.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
+        patch.setattr(
+            "sequencer.testing.simulation.simulator.SimulatedNode", partial(NodeOnRealStore, directory, homes)
+        )
+        patch.setattr("sequencer.node.store.vote_log.MAX_SEGMENT_RECORDS", MAX_VOTE_LOG_RECORDS)
         yield

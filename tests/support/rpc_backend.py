@@ -11,36 +11,36 @@ import trio
 
 from sequencer.api.encoding import Amount
 from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StatusResponse
-from sequencer.consensus.vote_history import ViewVotes
-from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.errors import LocalError
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
-from sequencer.execution.vm.interface import LegFailure
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.node.rpc_backend import describe_rollups
-from sequencer.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord
-from sequencer.rpc.bundle_trace import BundleTrace
-from sequencer.state.state_tree import StateTree
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, Condition, Leg, Operation
-from sequencer.types.claims import EpochClaims
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.committee import Committee
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.effects import SubmissionResult, SubmissionStatus
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.evidence import Evidence, SignedDigest, find_equivocation
-from sequencer.types.genesis import Genesis, GenesisValidator, Rollup, RollupKind
-from sequencer.types.item import CheckedItem, SignedBundle, check_items, compute_item_id
-from sequencer.types.outcome import Reason, Rejection, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import StateValue
-from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
-from sequencer.types.vote import VoteKind
-from tests.support.encryption import get_decryption_key
+from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.node_backend import describe_rollups
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.ordering.consensus.vote_history import ViewVotes
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.evidence import Evidence, SignedDigest, find_equivocation
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.bundle import Bundle, Condition, Leg, Operation
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_items, compute_item_id
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.results.claims import EpochClaims
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.interface import LegFailure
+from tests.support.core.encryption import get_decryption_key
 
 GENESIS_TIME_MS = 1_760_000_000_000
 BLOCK_INTERVAL_MS = 200

@@ -8,23 +8,23 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.store.disk import Disk, Durability, sync_data
-from sequencer.store.node_store import NodeStore, StoreOptions, initialize_store
-from sequencer.store.segments import FrameLocation, get_segment_path
-from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.block import FLAG_CLOSING, BlockHeader, FinalizedBlock, make_genesis_header
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.committee import Validator
-from sequencer.types.effects import SaveSnapshot
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.executed import ExecutedBlock, NamespaceList
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
-from sequencer.types.primitives import Digest, Tip
-from sequencer.types.recovery import RecordKind, VoteRecord
-from sequencer.types.signing import encode_signers
-from sequencer.types.vote import Certificate, VoteKind
+from sequencer.node.store.disk import Disk, Durability, sync_data
+from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
+from sequencer.node.store.segments import FrameLocation, get_segment_path
+from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
+from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader, FinalizedBlock, make_genesis_header
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.vote import Certificate, VoteKind
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host.effects import SaveSnapshot
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
+from sequencer.protocol.primitives import Digest, Tip
+from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
+from sequencer.protocol.signing import encode_signers
 
 CHAIN_ID = bytes([7]) * 32
 LANES = 2

@@ -11,26 +11,7 @@ import pytest
 
 from tests.support.repository import ROOT, get_sources, get_tracked
 
-IO_PACKAGES = {
-    "__main__.py",
-    "adapter",
-    "api",
-    "byzantine",
-    "cli",
-    "contracts",
-    "conformance",
-    "devnet",
-    "examples",
-    "genesis_file.py",
-    "keys.py",
-    "node",
-    "plugins.py",
-    "rpc",
-    "sdk",
-    "simulation",
-    "store",
-}
-"""Everything else in `sequencer` belongs to the pure core."""
+CORE_PACKAGES = ("replica", "ordering", "execution", "vm", "protocol")
 PURE_MODULES = {
     *("__future__", "abc", "array", "base64", "binascii", "bisect", "collections", "contextlib", "copy"),
     *("dataclasses", "enum", "functools", "hashlib", "heapq", "itertools", "math", "operator", "re", "struct"),
@@ -61,8 +42,9 @@ def is_impure(node: ast.AST) -> bool:
 
 
 def test_G5_core_uses_no_clock_randomness_or_io() -> None:
-    core = [path for path in get_sources("sequencer") if path.relative_to(ROOT).parts[1] not in IO_PACKAGES]
-    core.remove(ROOT / "sequencer/execution/vm/evm/pyevm/__init__.py")  # It sets the recursion limit.
+    core = [path for package in CORE_PACKAGES for path in get_sources(f"sequencer/{package}")]
+    core.remove(ROOT / "sequencer/vm/discovery.py")  # It reads entry points, and only the drivers call it.
+    core.remove(ROOT / "sequencer/vm/evm/pyevm/__init__.py")  # It sets the recursion limit.
     assert ROOT / "sequencer/replica/replica.py" in core
     nodes = ((path, node) for path in core for node in ast.walk(ast.parse(path.read_text())))
     assert [f"{path}: {ast.unparse(node)}" for path, node in nodes if is_impure(node)] == []

@@ -14,7 +14,7 @@ from scripts.website.hooks import ROOT, expand_patterns, rewrite_links
     [
         ("docs/guides/evm.md", "../../specs/rpc.md#errors", "../specs/rpc.md#errors"),
         ("specs/README.md", "../docs/guides/evm.md", "../guides/evm.md"),
-        ("docs/index.md", "../sequencer/errors.py", "sequencer/errors.py.md"),
+        ("docs/index.md", "../sequencer/protocol/errors.py", "sequencer/protocol/errors.py.md"),
         ("docs/index.md", "../specs/vectors/", "specs/vectors/files.md"),
         ("README.md", "docs/latency-throughput.svg", "latency-throughput.svg"),
     ],

@@ -16,7 +16,7 @@ from operator import attrgetter
 from typing import TypeAlias
 
 from sequencer.execution.atomicity.pending_item import Participant
-from sequencer.types.bundle import AccessMode
+from sequencer.protocol.items.bundle import AccessMode
 
 _OrderedSet: TypeAlias = dict[Participant, None]
 

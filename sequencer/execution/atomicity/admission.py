@@ -16,14 +16,14 @@ from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, B
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging import deliveries
-from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.journal import Journal
-from sequencer.types.assets import make_fee_balance_key
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.inbox import FORCED_ONLY_HEIGHT
-from sequencer.types.outcome import Rejection, Status
-from sequencer.types.primitives import Digest, Height
+from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
+from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import BlockContext
 
 
 class AdmissionChecks:

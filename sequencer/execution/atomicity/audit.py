@@ -7,13 +7,13 @@ restart because the executor's snapshots include them and replay finds the later
 
 from __future__ import annotations
 
-from sequencer.codec import WireStruct, cached_property
-from sequencer.execution.vm.evaluation import RollupResult
-from sequencer.types.attestation import ExecutorCertificate, RootAttestation, VerdictAttestation
-from sequencer.types.genesis import Genesis
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.primitives import Digest, Height
-from sequencer.types.proofs import decode_certificate_file, encode_certificate_file
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import WireStruct, cached_property
+from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, VerdictAttestation
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.proofs import decode_certificate_file, encode_certificate_file
+from sequencer.vm.evaluation import RollupResult
 
 AUDITED_HEIGHTS = 1_024
 """The number of recent heights whose certified roots an executor can check."""

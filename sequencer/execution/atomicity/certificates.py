@@ -20,13 +20,13 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging.deliveries import record_outbox_root
-from sequencer.state.journal import Journal
-from sequencer.types.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
-from sequencer.types.bundle import Bundle
-from sequencer.types.client_bundle import list_attested_outputs
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import Height
+from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_bundle import list_attested_outputs
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import Height
+from sequencer.protocol.state.journal import Journal
 
 
 def check_attestation(

@@ -46,28 +46,28 @@ from sequencer.execution.atomicity.state_growth import check_growth, compute_sta
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
-from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.execution.vm.evm.execution import Sliced
-from sequencer.execution.vm.interface import VM, BlockContext, Outputs
-from sequencer.state.journal import Journal, measure_entry
-from sequencer.types import fees
-from sequencer.types.accusation import Accusation
-from sequencer.types.attestation import (
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.accusation import Accusation
+from sequencer.protocol.items.attestation import (
     Attestation,
     ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
     VerdictAttestation,
 )
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.evm_bundle import EvmBundle
-from sequencer.types.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedEntry
-from sequencer.types.item import CheckedItem, SignedBundle, compute_item_id
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedEntry
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
+from sequencer.protocol.state.journal import Journal, measure_entry
+from sequencer.vm.evaluation import Evaluation
+from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.interface import VM, BlockContext, Outputs
 
 
 class Coordinator:

@@ -24,14 +24,14 @@ from sequencer.execution.atomicity.outcome import (
     make_verdicts,
 )
 from sequencer.execution.atomicity.pending_item import PendingItem
-from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.execution.vm.interface import LegFailure, Outputs
-from sequencer.types.bundle import Bundle
-from sequencer.types.commitment import Commitment
-from sequencer.types.evm_bundle import EvmBundle
-from sequencer.types.executed import Decision
-from sequencer.types.outcome import OutcomeLeaf, Status
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import Decision
+from sequencer.vm.evaluation import Evaluation
+from sequencer.vm.interface import LegFailure, Outputs
 
 MAX_REPORTED_WAITS = 64
 """The maximum number of conflicting items reported to users for one bundle, which can have thousands."""

@@ -12,21 +12,21 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
-from sequencer.execution.vm.interface import LegFailure
-from sequencer.state.journal import Journal
-from sequencer.types import fees
-from sequencer.types.bundle import Bundle
-from sequencer.types.genesis import ItemRules
-from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.outcome import Reason, Rejection, Status
-from sequencer.types.primitives import RollupId
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import LegFailure
 
 
 @dataclass(frozen=True, slots=True)

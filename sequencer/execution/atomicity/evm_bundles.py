@@ -9,24 +9,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from sequencer.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
-from sequencer.ethereum.revert import describe_revert
-from sequencer.ethereum.state import EMPTY_CODE_HASH, read_account, read_storage
-from sequencer.ethereum.transaction import Transaction
 from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
-from sequencer.execution.vm.evm.execution import REVERTED, Execution, Sliced
-from sequencer.execution.vm.evm.mailbox import Mailbox
-from sequencer.execution.vm.evm.vm import EvmVM
-from sequencer.execution.vm.interface import VM, BlockContext, LegFailure
-from sequencer.state.journal import Journal
-from sequencer.types.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
-from sequencer.types.executed import Decision
-from sequencer.types.inbox import FORCED_ONLY_ADDRESS
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import RollupId
+from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
+from sequencer.protocol.ethereum.revert import describe_revert
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account, read_storage
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.results.executed import Decision
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
+from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.interface import VM, BlockContext, LegFailure
 
 _SUMMARIES = {
     "HALT": "out of gas or another exceptional halt",

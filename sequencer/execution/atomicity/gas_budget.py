@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sequencer.state.journal import Journal
-from sequencer.types.parameters import Parameters
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.journal import Journal
 
 DEBT_KEY = "gas/debt"
 TIME_KEY = "gas/time"

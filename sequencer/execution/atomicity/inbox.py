@@ -1,6 +1,6 @@
 """The admission of INBOX items, and the effects of inbox entries on the system state (B3-B5, B8).
 
-`sequencer.types.inbox` lists the keys that other components read. In addition, the system state has:
+`sequencer.protocol.items.inbox` lists the keys that other components read. In addition, the system state has:
 
     withdrawn/<hex L1 address>   the deposits of this sender that had a bad destination, in gwei
     forced/<hex bundle id>       1 while a forced bundle is undecided, so that it owes no fee after a restore
@@ -12,20 +12,20 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from sequencer.codec import U64_MAX
-from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
 from sequencer.execution.staking.committees import ReadState
-from sequencer.state.journal import Journal
-from sequencer.types import inbox
-from sequencer.types.assets import make_withdrawn_key
-from sequencer.types.committee import Committee
-from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Freeze
-from sequencer.types.item import CertifiedSegment
-from sequencer.types.outcome import Reason, Rejection, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Digest
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items import inbox
+from sequencer.protocol.items.assets import make_withdrawn_key
+from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze
+from sequencer.protocol.items.item import CertifiedSegment
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.state.journal import Journal
 
 BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION", pays_full_fee=False)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.state_growth import compute_state_deposit
-from sequencer.types.bundle import MAX_ACCESS_KEYS_PER_LEG
+from sequencer.protocol.items.bundle import MAX_ACCESS_KEYS_PER_LEG
 
 FREE_HEIGHTS = 3
 """The number of heights that responsive executors need to get a verdict ordered (A21)."""

@@ -18,13 +18,13 @@ from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.staking.unbonding import StakingRules
-from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.execution.vm.interface import VMFactory
-from sequencer.types.attestation import Verdict
-from sequencer.types.executed import RollupVerdict, VerdictSource
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.protocol.items.attestation import Verdict
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
+from sequencer.vm.evaluation import Evaluation
+from sequencer.vm.interface import VMFactory
 
 
 @dataclass(frozen=True, slots=True)

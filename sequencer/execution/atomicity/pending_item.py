@@ -17,16 +17,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TypeAlias
 
-from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.messaging.deliveries import NO_SENDS, count_sends, make_credit_key
-from sequencer.execution.vm.evaluation import Evaluation
-from sequencer.execution.vm.interface import VM, BlockContext, LegFailure, Outputs
-from sequencer.types.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
-from sequencer.types.bundle import AccessMode, Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.bundle import AccessMode, Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.vm.evaluation import Evaluation
+from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 
 Access: TypeAlias = Mapping[str, AccessMode] | None
 """The keys that an item declares on a rollup. None means that it may write every key (A7)."""

@@ -15,7 +15,7 @@ from typing import Annotated, Any, NamedTuple
 
 from msgspec import Meta, structs
 
-from sequencer.codec import (
+from sequencer.protocol.codec import (
     MAX_ARRAY_LENGTH,
     U32,
     U32_MAX,
@@ -26,15 +26,15 @@ from sequencer.codec import (
     decode,
     encode,
 )
-from sequencer.codec.stream import MAX_SCALAR_BYTES, ValueStream
-from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.errors import DecodeError
-from sequencer.types.attestation import AttestationKind, VerdictAttestation
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.attestation import AttestationKind, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.protocol.primitives import Digest, Height, RollupId
 
 MAX_CERTIFICATES_PER_PARTICIPANT = 8
 """The number of verdicts stored per bundle and rollup while the final assumption is unknown."""

@@ -25,14 +25,14 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.state_tree import StateTree
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.fees import compute_max_fee
-from sequencer.types.outcome import Reason, Rejection, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Digest, Height, RollupId
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.fees import compute_max_fee
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.interface import BlockContext
 
 EDGES_PER_SLOT = 16
 """A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""

@@ -15,17 +15,17 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.errors import InvariantViolation
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.messaging.deliveries import apply_delivery
-from sequencer.execution.vm.client import ClientVM
-from sequencer.execution.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
-from sequencer.execution.vm.interface import VM, BlockContext, Outputs
-from sequencer.types.bundle import Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.primitives import RollupId
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import RollupId
+from sequencer.vm.client import ClientVM
+from sequencer.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
+from sequencer.vm.interface import VM, BlockContext, Outputs
 
 
 class TentativeRun(Struct, frozen=True):

@@ -5,15 +5,21 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from sequencer.codec import decode
-from sequencer.errors import DecodeError
 from sequencer.execution.atomicity.system_state import BURNED_KEY, STATE_BYTES_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.registry import register
 from sequencer.execution.staking.slashing import slash
 from sequencer.execution.staking.unbonding import StakingRules, release_stakes, start_unbonding
-from sequencer.execution.vm.builtin.context import (
+from sequencer.protocol.chain.staking import Registration
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.accusation import Accusation, Offence
+from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.builtin.context import (
     LegContext,
     OperationTable,
     Revert,
@@ -22,13 +28,7 @@ from sequencer.execution.vm.builtin.context import (
     parse_amount,
     parse_argument,
 )
-from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.journal import Journal
-from sequencer.types.accusation import Accusation, Offence
-from sequencer.types.assets import make_fee_balance_key
-from sequencer.types.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.staking import Registration
+from sequencer.vm.interface import BlockContext
 
 
 def make_stake_operations(rules: StakingRules) -> OperationTable:

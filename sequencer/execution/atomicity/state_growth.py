@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
-from sequencer.execution.vm.plugin import compute_max_growth
-from sequencer.state.journal import Journal
-from sequencer.types.assets import make_fee_balance_key
-from sequencer.types.bundle import Bundle
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import Parameters
+from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.plugin import compute_max_growth
 
 STATE_FULL = BundleOutcome(Status.ABORT, "STATE_FULL", pays_full_fee=True)
 STATE_UNFUNDED = BundleOutcome(Status.ABORT, "STATE_UNFUNDED", pays_full_fee=True)

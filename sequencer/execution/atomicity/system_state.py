@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sequencer.state.journal import Journal, measure_entry
-from sequencer.types.assets import make_fee_balance_key, make_sequence_key
-from sequencer.types.bundle import Bundle, BundleHeader
-from sequencer.types.fees import CHANNEL_BYTES, compute_prepaid_bytes
-from sequencer.types.genesis import Genesis
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import Address, Height, RollupId, StateValue
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address, Height, RollupId, StateValue
+from sequencer.protocol.state.journal import Journal, measure_entry
 
 BURNED_KEY = "burned"
 HELD_KEY = "held"

@@ -8,7 +8,11 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.stake_operations import make_stake_operations
 from sequencer.execution.staking.unbonding import StakingRules
-from sequencer.execution.vm.builtin.context import (
+from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.bundle import PAY, SET_EXIT
+from sequencer.protocol.results.claims import EXIT_PREFIX
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.builtin.context import (
     LegContext,
     Revert,
     Value,
@@ -16,12 +20,8 @@ from sequencer.execution.vm.builtin.context import (
     parse_address,
     parse_amount,
 )
-from sequencer.execution.vm.builtin.interpreter import BuiltinVM
-from sequencer.execution.vm.builtin.withdrawal import parse_payee
-from sequencer.state.journal import Journal
-from sequencer.types.assets import make_fee_balance_key
-from sequencer.types.bundle import PAY, SET_EXIT
-from sequencer.types.claims import EXIT_PREFIX
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.builtin.withdrawal import parse_payee
 
 
 def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:

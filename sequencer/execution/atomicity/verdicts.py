@@ -13,10 +13,10 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
-from sequencer.execution.vm.evaluation import select_outputs
-from sequencer.types.attestation import LegOutput, Verdict, compute_assumption
-from sequencer.types.bundle import Bundle
-from sequencer.types.primitives import Height
+from sequencer.protocol.items.attestation import LegOutput, Verdict, compute_assumption
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.primitives import Height
+from sequencer.vm.evaluation import select_outputs
 
 
 def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, height: Height) -> TentativeRun | None:

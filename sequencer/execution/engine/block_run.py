@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping, Sequence
 from typing import cast
 
-from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.inbox import admit_segment
 from sequencer.execution.engine.claims import Assignment, assign_claims
@@ -20,15 +19,12 @@ from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.engine.decryption import BlockDecryption, DecryptionRound
 from sequencer.execution.engine.epoch_end import end_epoch, record_ether_claims
 from sequencer.execution.messaging.outbox import OutboxTracker
-from sequencer.execution.vm.evm.execution import GAS_PER_SLICE, Sliced
-from sequencer.execution.vm.interface import VM, BlockContext
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle
-from sequencer.types.committee import CommitteeSource
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import (
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import (
     GAS_PER_WORK,
     CertifiedSegment,
     CheckedItem,
@@ -37,9 +33,13 @@ from sequencer.types.item import (
     compute_item_id,
     get_work,
 )
-from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
-from sequencer.types.share_allocation import allocate_shares
+from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.share_allocation import allocate_shares
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.execution import GAS_PER_SLICE, Sliced
+from sequencer.vm.interface import VM, BlockContext
 
 WORK_PER_FLUSH = 512
 """The work after which buffered writes are hashed. Larger flushes share more tree nodes but make a step longer."""

@@ -14,15 +14,17 @@ from hashlib import sha256
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
-from sequencer.codec import U64_MAX, decode
-from sequencer.crypto.hashing import Tag
-from sequencer.ethereum.state import EMPTY_CODE_HASH
 from sequencer.execution.messaging.deliveries import make_inbox_key
 from sequencer.execution.messaging.reserves import RESERVE_PREFIX
-from sequencer.state.state_tree import StateTree
-from sequencer.state.sum_tree import SUBTREE_LEAVES, SumTree, hash_subtrees
-from sequencer.types.assets import BALANCE_PREFIX, OUTBOX_PREFIX, WITHDRAWN_PREFIX
-from sequencer.types.claims import (
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.codec import U64_MAX, decode
+from sequencer.protocol.crypto.hashing import Tag
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH
+from sequencer.protocol.items.assets import BALANCE_PREFIX, OUTBOX_PREFIX, WITHDRAWN_PREFIX
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER, ETHER_DEPOSITED_KEY, WEI_PER_GWEI
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.results.claims import (
     CLAIM_BYTES,
     EXIT_PREFIX,
     NO_PAYEE,
@@ -31,10 +33,8 @@ from sequencer.types.claims import (
     ClaimKind,
     compute_supplies,
 )
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import EVM_VM, Genesis, Rollup, RollupKind
-from sequencer.types.inbox import ETHER, ETHER_DEPOSITED_KEY, WEI_PER_GWEI
-from sequencer.types.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.sum_tree import SUBTREE_LEAVES, SumTree, hash_subtrees
 
 _ACCOUNT_PREFIX, _WITHDRAWAL_SLOT_PREFIX = "a/", f"s/{WITHDRAWALS_ADDRESS.hex()}/{'0' * 24}"
 _CLAIM_TAG = bytes(Tag.CLAIM)

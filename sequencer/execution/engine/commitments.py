@@ -18,23 +18,21 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 
-from sequencer.codec import encode
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.merkle import RootBuilder, compute_root
 from sequencer.execution.atomicity.decisions import DecidedItem
 from sequencer.execution.atomicity.pending_record import PendingLeaf, PendingRecord
 from sequencer.execution.staking.committees import CommitteeCache
-from sequencer.state.state_tree import StateTree
-from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import Commitment
-from sequencer.types.committee import CommitteeSource
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.evm_bundle import EvmBundle
-from sequencer.types.executed import ExecutedBlock, NamespaceList
-from sequencer.types.genesis import Genesis
-from sequencer.types.inbox import ListedEntry
-from sequencer.types.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind, peek_client_item_id
-from sequencer.types.leaves import (
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import encode
+from sequencer.protocol.committee import CommitteeSource
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.merkle import RootBuilder, compute_root
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.inbox import ListedEntry
+from sequencer.protocol.items.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind, peek_client_item_id
+from sequencer.protocol.items.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,
     encode_leg_leaf,
@@ -42,8 +40,10 @@ from sequencer.types.leaves import (
     encode_pending_leaf,
     get_envelope_kind,
 )
-from sequencer.types.outcome import OutcomeLeaf, Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
+from sequencer.protocol.state.state_tree import StateTree
 
 EMPTY_ROOT = compute_root(())
 

@@ -10,20 +10,20 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass
 
-from sequencer.crypto.pvss import SHARE_BYTES, Ciphertext
-from sequencer.crypto.signatures import Verifier
 from sequencer.execution.atomicity import gas_budget, system_state
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
-from sequencer.state.journal import Journal
-from sequencer.types import fees
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle
-from sequencer.types.encrypted_bundle import compute_label, get_block_capacity, get_declared_gas, unpad
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import ClientItem, check_plaintext
-from sequencer.types.outcome import ItemResult, Reason, Rejection, Status
-from sequencer.types.primitives import ValidatorIndex
-from sequencer.types.share_allocation import ShareAllocation, ValidatorShares
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.encrypted_bundle import compute_label, get_block_capacity, get_declared_gas, unpad
+from sequencer.protocol.items.item import ClientItem, check_plaintext
+from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares
+from sequencer.protocol.state.journal import Journal
 
 WRONG_RECIPIENTS = BundleOutcome(Status.ABORT, "WRONG_RECIPIENTS", pays_full_fee=True)
 BAD_CIPHERTEXT = BundleOutcome(Status.ABORT, "BAD_CIPHERTEXT", pays_full_fee=True)

@@ -18,10 +18,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.signatures import Verifier, verify_ed25519
-from sequencer.errors import LocalError
-from sequencer.ethereum.block import EvmBlock
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
@@ -46,28 +42,32 @@ from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
 from sequencer.execution.staking.genesis import make_genesis_stakes
 from sequencer.execution.staking.unbonding import get_staking_rules
-from sequencer.execution.vm.builtin.assets import verify_genesis_assets
-from sequencer.execution.vm.definition import VMDefinition
-from sequencer.execution.vm.evm.vm import seal_genesis
-from sequencer.execution.vm.interface import VM, BlockContext
-from sequencer.execution.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree, build_tree
-from sequencer.types.attestation import Attestation
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle
-from sequencer.types.claims import EpochClaims, compute_claims_root
-from sequencer.types.commitment import is_checkpoint_block
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.genesis import Genesis, RollupKind
-from sequencer.types.inbox import ETHER_DEPOSITED_KEY
-from sequencer.types.item import CheckedItem, ClientItem
-from sequencer.types.l1 import BridgeState
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import Rejection
-from sequencer.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
-from sequencer.types.share_allocation import ValidatorShares
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import is_checkpoint_block
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.l1 import BridgeState
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.signatures import Verifier, verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.items.attestation import Attestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.inbox import ETHER_DEPOSITED_KEY
+from sequencer.protocol.items.item import CheckedItem, ClientItem
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
+from sequencer.protocol.results.claims import EpochClaims, compute_claims_root
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.vm.builtin.assets import verify_genesis_assets
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.evm.vm import seal_genesis
+from sequencer.vm.interface import VM, BlockContext
+from sequencer.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
 
 MAX_DRY_RUN_BACKLOG = 2_048
 """The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""

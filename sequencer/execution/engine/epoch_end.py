@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from sequencer.codec import U64_MAX, decode, encode
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
 from sequencer.execution.staking.committees import ReadState, record_epoch_end
 from sequencer.execution.staking.election import elect
 from sequencer.execution.staking.unbonding import get_staking_rules
-from sequencer.state.journal import Journal
-from sequencer.types.block import BlockHeader
-from sequencer.types.claims import AssetClaims, SumNode
-from sequencer.types.genesis import Genesis
-from sequencer.types.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
-from sequencer.types.l1 import BridgeState
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.l1 import BridgeState
+from sequencer.protocol.codec import U64_MAX, decode, encode
+from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
+from sequencer.protocol.results.claims import AssetClaims, SumNode
+from sequencer.protocol.state.journal import Journal
 
 ETHER_CLAIMS_KEY = "ether_claims"
 """The root of the latest ether tree, which a node that restarts from a snapshot still needs for the L1 checkpoint."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from sequencer.ethereum.state import read_head
-from sequencer.state.state_tree import StateTree
+from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.state.state_tree import StateTree
 
 MAX_BLOCKS = 256
 MIN_BLOCKS = 8

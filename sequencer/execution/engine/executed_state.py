@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
-from sequencer.ethereum.state import read_account
 from sequencer.execution.atomicity import gas_budget, system_state
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
@@ -23,18 +22,19 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
-from sequencer.execution.vm.interface import BlockContext, LegFailure
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree
-from sequencer.types import fees
-from sequencer.types.assets import make_fee_balance_key, make_sequence_key
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import Bundle, BundleHeader
-from sequencer.types.commitment import Commitment
-from sequencer.types.evm_bundle import EVM_ACCOUNT_BYTES, EvmBundle, split_evm_account
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import Rejection, Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.evm_bundle import EVM_ACCOUNT_BYTES, EvmBundle, split_evm_account
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.interface import BlockContext, LegFailure
 
 
 class ExecutedState:

@@ -11,8 +11,8 @@ from collections import OrderedDict
 from typing import Generic, NamedTuple, TypeVar
 
 from sequencer.execution.atomicity.decisions import DecidedItem
-from sequencer.execution.vm.interface import LegFailure
-from sequencer.types.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.vm.interface import LegFailure
 
 MAX_EXPLANATIONS = 4_096
 """The number of failures, and of waits, that are stored. Each has at most about 1 KB."""

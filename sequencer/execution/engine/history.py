@@ -15,17 +15,17 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
 
-from sequencer.errors import DecodeError, LocalError
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.state.state_proof import KeyProof
-from sequencer.state.state_tree import StateTree
-from sequencer.state.tree_proof import prove
-from sequencer.types.block import BlockHeader
-from sequencer.types.bundle import validate_key
-from sequencer.types.commitment import Commitment
-from sequencer.types.leaves import ExecutionEntry, MerklePath
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items.bundle import validate_key
+from sequencer.protocol.items.leaves import ExecutionEntry, MerklePath
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId, StateValue
+from sequencer.protocol.state.state_proof import KeyProof
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.tree_proof import prove
 
 PROOF_HEIGHTS = 256
 """The maximum number of recent heights that can be queried and proven."""

@@ -19,7 +19,14 @@ from typing import Annotated, TypeAlias, TypeVar
 
 from msgspec import Meta
 
-from sequencer.codec import (
+from sequencer.execution.atomicity.audit import AuditRecord
+from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
+from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.codec import (
     CHUNK_LENGTH,
     MAX_ARRAY_LENGTH,
     WireStruct,
@@ -29,18 +36,11 @@ from sequencer.codec import (
     encode_array_header,
     join_chunks,
 )
-from sequencer.errors import DecodeError, StoreError
-from sequencer.execution.atomicity.audit import AuditRecord
-from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
-from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
-from sequencer.state.state_tree import StateTree, build_tree
-from sequencer.types.block import BlockHeader
-from sequencer.types.commitment import Commitment
-from sequencer.types.genesis import Genesis, RollupKind
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import OutcomeLeaf
-from sequencer.types.primitives import Digest, Height, RollupId, StateKey, StoredValue
+from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import OutcomeLeaf
+from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
+from sequencer.protocol.state.state_tree import StateTree, build_tree
 
 SNAPSHOT_FORMAT = "ssq-snapshot-2"
 MAX_NAMESPACES = 257

@@ -14,20 +14,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from sequencer.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, convert, encode
-from sequencer.codec.stream import MAX_SCALAR_BYTES, ValueStream
-from sequencer.crypto.merkle import RootBuilder
-from sequencer.errors import DecodeError, StoreError
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
 from sequencer.execution.atomicity.pending_record import read_pending_leaf
 from sequencer.execution.engine.commitments import compute_exec_root, compute_pending_root
 from sequencer.execution.engine.snapshot import MAX_NAMESPACES, SNAPSHOT_FORMAT, read_namespace
-from sequencer.state.state_tree import StateEntry, compute_ordered_root
-from sequencer.types.bundle import MAX_KEY_BYTES
-from sequencer.types.commitment import Commitment
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import MAX_REASON_BYTES
-from sequencer.types.primitives import MAX_VALUE_BYTES, Digest
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.codec import CHUNK_LENGTH, MAX_ARRAY_LENGTH, convert, encode
+from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
+from sequencer.protocol.crypto.merkle import RootBuilder
+from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.items.bundle import MAX_KEY_BYTES
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import MAX_REASON_BYTES
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest
+from sequencer.protocol.state.state_tree import StateEntry, compute_ordered_root
 
 MAX_COMMITMENT_BYTES = 1_024
 MAX_OUTCOME_BYTES = MAX_REASON_BYTES + MAX_SCALAR_BYTES

@@ -16,15 +16,15 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
-from sequencer.crypto.merkle import compute_root
 from sequencer.execution.messaging import reserves
-from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.execution.vm.interface import VM
-from sequencer.state.journal import Journal
-from sequencer.types.bundle import SEND, Bundle
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import Digest, Height, RollupId, StateValue
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.bundle import SEND, Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.builtin.transfer import make_balance_key
+from sequencer.vm.interface import VM
 
 OUTBOX_ROOT_SLOTS = 256
 """The size of each rollup's ring buffer of outbox roots."""

@@ -14,8 +14,6 @@ from typing import NamedTuple
 
 from pyrsistent import PMap, pmap
 
-from sequencer.codec import decode
-from sequencer.crypto.merkle import MerkleTree, compute_root
 from sequencer.execution.messaging.deliveries import (
     SystemReader,
     check_delivery,
@@ -26,13 +24,15 @@ from sequencer.execution.messaging.deliveries import (
     record_outbox_root,
 )
 from sequencer.execution.messaging.reserves import make_reserve_key
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree, Writes
-from sequencer.types.assets import OUTBOX_PREFIX
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.leaves import MerklePath
-from sequencer.types.outcome import Rejection
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.codec import decode
+from sequencer.protocol.crypto.merkle import MerkleTree, compute_root
+from sequencer.protocol.items.assets import OUTBOX_PREFIX
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree, Writes
 
 MAX_OUTBOX_VERSIONS = 256
 """The number of recent versions of each outbox against which this node can build proofs."""

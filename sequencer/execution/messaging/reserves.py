@@ -15,14 +15,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping
 
-from sequencer.execution.vm.interface import Outputs
-from sequencer.state.journal import Journal
-from sequencer.types.assets import sum_assets
-from sequencer.types.bundle import Bundle, OutputReference
-from sequencer.types.bundle_checks import BURN, MINT, get_asset_and_amount
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import RollupId, StateValue
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.bundle import Bundle, OutputReference
+from sequencer.protocol.items.bundle_checks import BURN, MINT, get_asset_and_amount
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import RollupId, StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import Outputs
 
 RESERVE_PREFIX = "reserve/"
 

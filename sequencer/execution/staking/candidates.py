@@ -12,9 +12,9 @@ from collections.abc import Mapping
 
 from sequencer.execution.staking.committees import ReadState
 from sequencer.execution.staking.ledger import make_validator_key, read_stake
-from sequencer.state.journal import Journal
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE
-from sequencer.types.primitives import Address
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.state.journal import Journal
 
 MAX_CANDIDATES = 2 * MAX_COMMITTEE_SIZE
 _PAGE_ENTRIES = 25

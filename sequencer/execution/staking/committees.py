@@ -13,14 +13,14 @@ from functools import lru_cache, partial
 from itertools import count
 from typing import NamedTuple, TypeAlias
 
-from sequencer.codec import U64, decode, encode
-from sequencer.errors import UnknownEpochError
-from sequencer.state.journal import Journal
-from sequencer.types.block import BlockHeader
-from sequencer.types.committee import Committee, Validator, make_committee
-from sequencer.types.genesis import Genesis
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE
-from sequencer.types.primitives import Epoch, Height, StateValue
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import U64, decode, encode
+from sequencer.protocol.committee import Committee, Validator, make_committee
+from sequencer.protocol.errors import UnknownEpochError
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
+from sequencer.protocol.primitives import Epoch, Height, StateValue
+from sequencer.protocol.state.journal import Journal
 
 ReadState: TypeAlias = Callable[[str], StateValue | None]
 

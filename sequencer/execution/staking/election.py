@@ -13,12 +13,12 @@ from typing import NamedTuple
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates, write_candidates
 from sequencer.execution.staking.committees import read_committee
-from sequencer.state.journal import Journal
-from sequencer.types.block import BlockHeader
-from sequencer.types.committee import Committee, Validator
-from sequencer.types.genesis import Genesis
-from sequencer.types.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES
-from sequencer.types.primitives import Address
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.state.journal import Journal
 
 MAX_TOTAL_POWER = 256
 MIN_COMMITTEE_SIZE = 4

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.codec import U64_MAX, encode
-from sequencer.errors import LocalError
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import encode_candidates
-from sequencer.types.genesis import Genesis
-from sequencer.types.primitives import StateValue
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import U64_MAX, encode
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.primitives import StateValue
 
 
 def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:

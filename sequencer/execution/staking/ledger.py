@@ -16,12 +16,12 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple
 
-from sequencer.codec import decode
 from sequencer.execution.staking.committees import ReadState
-from sequencer.types.bundle import is_valid_key
-from sequencer.types.committee import Validator
-from sequencer.types.primitives import Address, Epoch
-from sequencer.types.staking import HOST_ROLES, KeyRole
+from sequencer.protocol.chain.staking import HOST_ROLES, KeyRole
+from sequencer.protocol.codec import decode
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.items.bundle import is_valid_key
+from sequencer.protocol.primitives import Address, Epoch
 
 EPOCH_KEY = "epoch"
 STAKED_KEY = "staked"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.codec import encode
 from sequencer.execution.staking import ledger
-from sequencer.execution.vm.builtin.context import Revert
-from sequencer.state.journal import Journal
-from sequencer.types.primitives import Address
-from sequencer.types.staking import HOST_ROLES, KeyRole, Registration
+from sequencer.protocol.chain.staking import HOST_ROLES, KeyRole, Registration
+from sequencer.protocol.codec import encode
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.builtin.context import Revert
 
 
 def register(system: Journal, account: Address, registration: Registration) -> None:

@@ -6,17 +6,17 @@ slashings          their number; an account is slashed at most once
 
 from __future__ import annotations
 
-from sequencer.codec import U64, WireStruct, decode, encode
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.committees import ReadState
 from sequencer.execution.staking.unbonding import StakingRules, is_liability_over
-from sequencer.execution.vm.interface import BlockContext
-from sequencer.state.journal import Journal
-from sequencer.types.accusation import Accusation, ConsensusOffence, Offence
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import Address, Epoch, Height
-from sequencer.types.staking import KeyRole
+from sequencer.protocol.chain.staking import KeyRole
+from sequencer.protocol.codec import U64, WireStruct, decode, encode
+from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import Address, Epoch, Height
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import BlockContext
 
 REWARD_DIVISOR = 20
 """The accuser receives 5% of the stake, rounded down."""

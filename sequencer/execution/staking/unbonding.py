@@ -20,11 +20,11 @@ from sequencer.execution.staking.ledger import (
     read_amount,
     read_stake,
 )
-from sequencer.execution.vm.builtin.context import Revert
-from sequencer.state.journal import Journal, measure_entry
-from sequencer.types.genesis import Genesis
-from sequencer.types.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
-from sequencer.types.primitives import Address
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.state.journal import Journal, measure_entry
+from sequencer.vm.builtin.context import Revert
 
 UNBONDING_EPOCHS = 3
 """Stake is held for this many epochs after its last service, so that a halt cannot use up the period."""

@@ -8,24 +8,24 @@ from typing import Self, TypeAlias
 
 import anyio
 
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError
-from sequencer.ethereum.transaction import ADDRESS_BYTES, get_address
-from sequencer.execution.vm.registry import has_balances
-from sequencer.light import VerifiedReceipt
+from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
+from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
+from sequencer.protocol.items.item import check_forced_item, compute_item_id
+from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.light import VerifiedReceipt
+from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
+from sequencer.protocol.results.claims import EXIT_PREFIX, ClaimKind, ClaimProof
 from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
 from sequencer.sdk.bridge.l1 import POLL_SECONDS, L1Client, L1Error
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.evm import EvmClient
-from sequencer.types.bundle import MAX_CHANNEL
-from sequencer.types.claims import EXIT_PREFIX, ClaimKind, ClaimProof
-from sequencer.types.genesis import EVM_VM, Rollup, RollupKind
-from sequencer.types.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
-from sequencer.types.item import check_forced_item, compute_item_id
-from sequencer.types.outcome import Rejection, Status
-from sequencer.types.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
+from sequencer.vm.registry import has_balances
 
 DEFAULT_WAIT_SECONDS = 60.0
 MAX_PAYMENT_ATTEMPTS = 10

@@ -6,20 +6,20 @@ from collections.abc import AsyncGenerator, Sequence
 from functools import cache
 from typing import Any, NamedTuple, Self
 
+from sequencer.api.contracts import load_contract
 from sequencer.api.encoding import to_hex
 from sequencer.api.ethereum import Data
-from sequencer.contracts import load_contract
-from sequencer.errors import LocalError, VerificationError
-from sequencer.ethereum.hashing import keccak
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.l1 import L1Config, compute_l1_committee_hash, encode_l1_committee
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, decode_entry
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1Receipt, Log
 from sequencer.sdk.errors import ResponseError
-from sequencer.types.claims import Claim, ClaimProof
-from sequencer.types.committee import Validator
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, decode_entry
-from sequencer.types.l1 import L1Config, compute_l1_committee_hash, encode_l1_committee
-from sequencer.types.primitives import RollupId
 
 DEFAULT_FREEZE_DELAY_SECONDS = 7 * 24 * 3_600
 LOG_RANGE_BLOCKS = 2_000

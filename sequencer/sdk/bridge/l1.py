@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.ethereum import Data, Quantity
-from sequencer.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 

@@ -13,15 +13,15 @@ from typing import NamedTuple, NoReturn, Self, TypeAlias
 import anyio
 
 from sequencer.api import methods
-from sequencer.codec import decode
-from sequencer.errors import SequencerError
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.codec import decode
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.primitives import Epoch, Height
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.l1 import L1Error, L1Receipt
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from sequencer.types.committee import Validator
-from sequencer.types.epoch_change import EpochChange
-from sequencer.types.primitives import Epoch, Height
 
 MAX_FEE_INCREASES = 8
 """The relayer offers at most 1.25^8, or about six times, the usual fees."""

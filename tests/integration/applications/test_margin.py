@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from sequencer.contracts import load_contract
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.ethereum.transaction import get_address
-from sequencer.examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
+from examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
+from sequencer.api.contracts import load_contract
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import EvmClient
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess
 from tests.support.repository import load_snippets
 

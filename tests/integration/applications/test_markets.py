@@ -13,13 +13,13 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from examples.markets.routing import Holding, Order, Quote, build_fill
+from examples.markets.solver_client import SolverClient
 from sequencer.api.errors import ErrorCode
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.sdk.errors import RejectedError, ResponseError
-from sequencer.sdk.routing import Holding, Order, Quote, build_fill
-from sequencer.sdk.solver_client import SolverClient
-from sequencer.types.bundle import Bundle
-from sequencer.types.outcome import Status
 from sequencer.vm import make_balance_key
 from tests.support.agent_launcher import OWNER, POLICY
 from tests.support.devnet import DevnetProcess

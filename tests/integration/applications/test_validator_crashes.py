@@ -14,14 +14,14 @@ from itertools import cycle
 import pytest
 import trio
 
-from sequencer.contracts import load_contract
-from sequencer.devnet import Devnet
-from sequencer.devnet.evm_genesis import ACCOUNT_COUNT, derive_key
-from sequencer.ethereum.transaction import get_address
+from sequencer.api.contracts import load_contract
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
-from sequencer.types.outcome import Status
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_COUNT, derive_key
 
 ROLLUPS = ("evm-a", "evm-b")
 KEYS = [derive_key(index) for index in range(ACCOUNT_COUNT)]

@@ -15,15 +15,15 @@ import trio
 
 from sequencer.api.results import DevAccount
 from sequencer.cli.main import main
-from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.devnet.network import DevnetConfig, NetworkSpec, generate_network
-from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
-from sequencer.types.commitment import CommitmentCertificate
-from sequencer.types.effects import SubmissionResult
-from sequencer.types.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
+from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from tests.support.rpc_backend import InMemoryBackend
 
 

@@ -9,17 +9,17 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
+from sequencer.api.keys import write_key
 from sequencer.cli.bundle import EXAMPLE_DRAFT
-from sequencer.codec import decode
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-from sequencer.keys import write_key
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.bundle import Equals, NonceIs
+from sequencer.protocol.items.fees import compute_inclusion_fee
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import Account
-from sequencer.types.bundle import Equals, NonceIs
-from sequencer.types.fees import compute_inclusion_fee
-from sequencer.types.item import SignedBundle
+from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced
 
@@ -382,7 +382,7 @@ async def test_load_finalizes_every_transaction_with_the_expected_outcome(shell:
 async def test_load_exits_1_when_accepted_transactions_are_never_ordered(
     shell: Shell, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("sequencer.devnet.load.generator.FINAL_SECONDS", 2)
+    monkeypatch.setattr("sequencer.testing.load.generator.FINAL_SECONDS", 2)
     shell.node.is_ordering = False
     command = await shell.run_json("load", "--rate", "20", "--seconds", "1")
     assert (command.status, command.result["unknown"], command.result["final"]) == (1, 20, 0)

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.server import serve_rpc
 from sequencer.sdk import Account, Client
 from sequencer.sdk.builder import MAX_ENTRY_BYTES
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced
 

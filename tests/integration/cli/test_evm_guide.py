@@ -29,7 +29,7 @@ def list_steps() -> list[tuple[str, list[str]]]:
 @needs_foundry
 def test_commands_print_what_the_guide_shows(tmp_path: Path) -> None:
     checkout = tmp_path / "checkout"
-    shutil.copytree(ROOT / "sequencer/contracts/src", checkout / "sequencer/contracts/src")
+    shutil.copytree(ROOT / "sequencer/api/contracts/src", checkout / "sequencer/api/contracts/src")
     shutil.copy(ROOT / "foundry.toml", checkout)
     (checkout / "docs").symlink_to(ROOT / "docs")
     steps = list_steps()

@@ -10,17 +10,17 @@ import pytest
 import trio
 
 from sequencer.api.claims import MAX_CLAIMS_PER_QUERY
-from sequencer.node.alarm_gate import gate_on_alarm
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.alarm_gate import gate_on_alarm
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.items.inbox import Deposit
 from sequencer.sdk import Client
-from sequencer.types.bundle import Operation
-from sequencer.types.inbox import Deposit
 from tests.integration.cli.conftest import Shell
 from tests.integration.rpc.conftest import RunningServer
-from tests.support.claims import BRIDGE_GENESIS, PAYEE, RECOVERY, ClaimsHarness
-from tests.support.execution import ALICE, ALPHA, BETA, BOB, make_leg
-from tests.support.inbox import L1_SENDER
+from tests.support.core.claims import BRIDGE_GENESIS, PAYEE, RECOVERY, ClaimsHarness
+from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
+from tests.support.core.inbox import L1_SENDER
 from tests.support.rpc_backend import InMemoryBackend
 
 OTHER_ACCOUNTS = MAX_CLAIMS_PER_QUERY + 8

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.devnet.api import wait_until
-from sequencer.node.home import Home, read_home
-from sequencer.types.evidence import SignedDigest, encode_evidence, find_equivocation
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
+from sequencer.node.home.home import Home, read_home
+from sequencer.protocol.chain.evidence import SignedDigest, encode_evidence, find_equivocation
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import start_devnet
 
 

@@ -18,20 +18,20 @@ import pytest
 import trio
 from msgspec import structs
 
-from sequencer.adapter.anvil import AnvilAdapter
 from sequencer.api import execution as api
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.ethereum.transaction import Transaction, get_address
-from sequencer.node import gateway
-from sequencer.node.home import change_setting
+from sequencer.node.executor import gateway
+from sequencer.node.executor.adapter.anvil import AnvilAdapter
+from sequencer.node.home.home import change_setting
+from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint, Params
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.anvil import GUARDED_COUNTER, find_anvils
+from tests.support.core.evm import EvmHarness, sign
 from tests.support.devnet import start_devnet
-from tests.support.evm import EvmHarness, sign
 from tests.support.node_cluster import NodeCluster
 from tests.support.tools import TOOL_PATH, needs_foundry
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.devnet.bench.network import BenchNetwork, bench_network
-from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.load.mixed import wait_for_height
 from sequencer.sdk.client import Client
+from sequencer.testing.bench.network import BenchNetwork, bench_network
+from sequencer.testing.load.generator import Phase
+from sequencer.testing.load.mixed import wait_for_height
 
 
 @pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])

@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 import trio
 
+from examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
 from sequencer.cli.main import main
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.ethereum.transaction import get_address
-from sequencer.examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.sdk.evm import EvmClient
-from sequencer.types.inbox import WEI_PER_GWEI
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.repository import ROOT
 from tests.support.tools import TOOL_PATH, needs_foundry
 

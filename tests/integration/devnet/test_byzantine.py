@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from sequencer.api.encoding import to_hex
-from sequencer.devnet.api import Devnet, wait_until
-from sequencer.keys import read_key
+from sequencer.api.keys import read_key
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.types.genesis import Genesis
+from sequencer.testing.devnet.api import Devnet, wait_until
 
 pytestmark = pytest.mark.slow
 

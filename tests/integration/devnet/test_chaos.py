@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.devnet import Devnet
-from sequencer.devnet.api import wait_until
-from sequencer.devnet.chaos import client_state, runner, workload
-from sequencer.devnet.chaos.checker import Checker, ViolationError
-from sequencer.devnet.chaos.rpc import call
-from sequencer.devnet.chaos.schedule import Episode, draw_schedule
+from sequencer.testing.chaos import client_state, runner, workload
+from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.chaos.rpc import call
+from sequencer.testing.chaos.schedule import Episode, draw_schedule
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

@@ -12,8 +12,8 @@ from eth_abi.abi import encode
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from sequencer.cli.bundle import EXAMPLE_DRAFT
-from sequencer.devnet.evm_genesis import derive_key
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.tools import needs_chromium
 

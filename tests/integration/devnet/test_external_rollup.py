@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.examples.route import trade
-from sequencer.examples.session import ExampleSession
-from sequencer.examples.solver_server import SolverServer
+from examples.markets.routing import Holding, Order
+from examples.markets.solver import Solver
+from examples.markets.solver_client import SolverClient
+from examples.markets.solver_server import SolverServer
+from examples.route import trade
+from examples.session import ExampleSession
 from sequencer.sdk import Account, Client
-from sequencer.sdk.routing import Holding, Order
-from sequencer.sdk.solver import Solver
-from sequencer.sdk.solver_client import SolverClient
 from tests.support.devnet import DevnetProcess, start_devnet
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")

@@ -12,9 +12,9 @@ import psutil
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.devnet import Devnet
-from sequencer.devnet.api import wait_until
-from sequencer.devnet.errors import DevnetError
+from sequencer.testing.devnet import Devnet
+from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.errors import DevnetError
 
 MAX_SECONDS = 60
 LAG_BLOCKS = 6
@@ -171,7 +171,7 @@ def test_partition_stalls_the_chain_across_a_restart_until_healed(devnet: Devnet
 
 
 def test_pytest_plugin_loads_nothing_else() -> None:
-    program = "import sys, sequencer.devnet.pytest_plugin; print(*sys.modules)"
+    program = "import sys, sequencer.testing.devnet.pytest_plugin; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p", "trio"))}
-    assert loaded == {"sequencer", "sequencer.devnet", "sequencer.devnet.pytest_plugin"}
+    assert loaded == {"sequencer", "sequencer.testing.devnet", "sequencer.testing.devnet.pytest_plugin"}

@@ -15,11 +15,11 @@ import pytest
 import trio
 
 from sequencer.cli.bundle import EXAMPLE_DRAFT
-from sequencer.devnet import Devnet
-from sequencer.light import VerifiedReceipt
-from sequencer.node.home import read_home
+from sequencer.node.home.home import read_home
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
-from sequencer.types.outcome import Status
+from sequencer.testing.devnet import Devnet
 from tests.support.devnet import DevnetProcess, start_devnet
 
 

@@ -14,13 +14,13 @@ from statistics import median
 
 import pytest
 
-from sequencer.devnet.api import Devnet, wait_until
-from sequencer.devnet.ports import find_free_addresses
-from sequencer.genesis_file import read_genesis
-from sequencer.keys import read_key
+from sequencer.api.genesis_file import read_genesis
+from sequencer.api.keys import read_key
+from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, DecryptionError, SyncClient, operation, sign_bundle
-from sequencer.types.bundle import MAX_CHANNEL
-from sequencer.types.outcome import Status
+from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing.devnet.ports import find_free_addresses
 
 NEWCOMERS = ("new0", "new1", "new2", "new3")
 MAX_SECONDS = 180

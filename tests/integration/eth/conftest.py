@@ -11,8 +11,8 @@ import pytest
 import trio
 
 from sequencer.api.encoding import encode_json, to_json
-from sequencer.ethereum.transaction import Transaction
-from tests.support.evm import EvmHarness, make_evm_genesis, sign
+from sequencer.protocol.ethereum.transaction import Transaction
+from tests.support.core.evm import EvmHarness, make_evm_genesis, sign
 from tests.support.node_cluster import NodeCluster
 from tests.support.openrpc import validate_call
 

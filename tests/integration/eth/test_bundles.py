@@ -10,9 +10,9 @@ from msgspec import structs
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.cli.bundle_trace import format_steps
 from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
-from sequencer.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.hashing import keccak
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode
-from tests.support.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER
+from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER
 
 
 async def decide(node: EthNode, raws: list[bytes], **options: object) -> Any:

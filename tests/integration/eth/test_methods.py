@@ -9,13 +9,13 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_json
-from sequencer.ethereum.block import BASE_FEE, Header
-from sequencer.ethereum.state import read_head
-from sequencer.rpc.eth import filters, logs
-from sequencer.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth import filters, logs
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.protocol.ethereum.block import BASE_FEE, Header
+from sequencer.protocol.ethereum.state import read_head
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
+from tests.support.core.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
 from tests.support.eth_schemas import load_result_validators
-from tests.support.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
 from tests.support.repository import ROOT
 from tests.support.tools import needs_shared
 

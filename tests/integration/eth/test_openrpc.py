@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.hashing import keccak
 from tests.integration.eth.conftest import LOGGER, EthNode
-from tests.support.evm import ALICE, CHAIN_A, CHAIN_B, FOREVER
+from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, FOREVER
 from tests.support.openrpc import DOCUMENT, METHODS
 
 

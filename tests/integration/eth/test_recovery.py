@@ -10,9 +10,9 @@ import httpx
 import pytest
 import trio
 
-from sequencer.types.effects import RaiseAlarm
+from sequencer.protocol.host.effects import RaiseAlarm
 from tests.integration.eth.conftest import LOGGER, ROLLUPS, EthNode, start_node
-from tests.support.evm import ALICE
+from tests.support.core.evm import ALICE
 from tests.support.node_cluster import NodeCluster
 from tests.support.store import open_store
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import trio
 
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.types.outcome import Status
 from tests.integration.node.test_process import PROGRAM
 from tests.support.node_cluster import NodeCluster
 

@@ -11,11 +11,11 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.cli.main import main
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
 from sequencer.sdk.errors import DroppedError, RejectedError, ResponseError
 from sequencer.sdk.faucet import FaucetError
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Status
 from tests.support.node_cluster import NodeCluster
 
 ERIN = Account(bytes(32))

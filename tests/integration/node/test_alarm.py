@@ -11,9 +11,9 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.node import node
-from sequencer.node.driver import Driver
-from sequencer.store.node_store import ALARM_FILE
-from sequencer.types.effects import RaiseAlarm
+from sequencer.node.runtime.driver import Driver
+from sequencer.node.store.node_store import ALARM_FILE
+from sequencer.protocol.host.effects import RaiseAlarm
 from tests.support.node_cluster import NodeCluster, RunningNode
 from tests.support.store import open_store
 

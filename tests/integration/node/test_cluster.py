@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.errors import LocalError, StoreError
-from sequencer.node.home import read_home
+from sequencer.node.home.home import read_home
 from sequencer.node.node import run_node
+from sequencer.node.store.disk import sync_data
+from sequencer.protocol.errors import LocalError, StoreError
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
-from sequencer.store.disk import sync_data
-from sequencer.types.outcome import Status
-from sequencer.types.recovery import RecordKind, VoteRecord
 from tests.support.node_cluster import NAMES, NodeCluster, find_equivocations
 from tests.support.store import FlakySync, make_vote
 

@@ -15,8 +15,8 @@ import trio
 
 from sequencer.api.results import StatusResponse
 from sequencer.cli.main import main
-from sequencer.errors import LocalError
-from sequencer.light import TrustedEpoch, TrustExpiredError
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.light import TrustedEpoch, TrustExpiredError
 from sequencer.replica.components import TRUST_EXPIRED
 from sequencer.sdk import Client
 from tests.support.node_cluster import NodeCluster
@@ -80,8 +80,8 @@ async def test_E13_old_network_runs_but_a_new_node_needs_the_right_trusted_epoch
         assert (await wait_for(cluster, "full", lambda status: text in (status.sync_state or ""))).height == 0
 
     # The genesis is now that of a real network, and a month old.
-    monkeypatch.setattr("sequencer.light.trust.DEVELOPMENT_TIME_MS", 0)
-    monkeypatch.setattr("sequencer.devnet.network.DEVELOPMENT_TIME_MS", int((time.time() - 30 * 86_400) * 1000))
+    monkeypatch.setattr("sequencer.protocol.light.trust.DEVELOPMENT_TIME_MS", 0)
+    monkeypatch.setattr("sequencer.testing.devnet.network.DEVELOPMENT_TIME_MS", int((time.time() - 30 * 86_400) * 1000))
     monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", 0.05)
     cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=8, epoch_ms=500)
     await cluster.start()

@@ -12,13 +12,13 @@ import trio
 
 from p2p.network import Network
 from sequencer.cli.main import main
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.signatures import Ed25519Signer
-from sequencer.node.home import read_home
-from sequencer.node.identity import make_network_config
-from sequencer.types.peer_messages import encode_message
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from sequencer.types.vote import Vote, VoteKind
+from sequencer.node.home.home import read_home
+from sequencer.node.home.identity import make_network_config
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.host.peer_messages import encode_message
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from tests.support.event_log import EventLog
 from tests.support.node_cluster import NodeCluster
 from tests.support.waiting import wait_until

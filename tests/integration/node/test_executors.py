@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 import trio
 
-from sequencer.light import VerifiedCertificate, VerifiedReceipt
+from sequencer.protocol.items.bundle import AccessMode, Equals
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
 from sequencer.replica.components import EXECUTOR_TOO_FAR_BEHIND
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
-from sequencer.types.bundle import AccessMode, Equals
-from sequencer.types.outcome import Status
 from tests.support.node_cluster import NAMES, NodeCluster
 
 ROLLUPS = "alpha,gamma:key_value:executors=3"

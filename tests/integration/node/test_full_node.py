@@ -10,9 +10,9 @@ import trio
 
 from p2p.protocols import ChannelName
 from sequencer.node.node import make_libp2p_network
-from sequencer.sync import servers
-from sequencer.types.outcome import Status
-from sequencer.types.peer_messages import Channel, SyncResponse, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import Channel, SyncResponse, decode_message, encode_message
+from sequencer.protocol.items.outcome import Status
+from sequencer.replica.sync import servers
 from tests.support.node_cluster import NAMES, NodeCluster
 
 FULL = "full0"

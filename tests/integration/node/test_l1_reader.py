@@ -9,20 +9,20 @@ from typing import Any
 import pytest
 import structlog
 
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.devnet.anvil import Anvil
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.interop.inbox_relay import InboxRelay
 from sequencer.node import l1_reader
 from sequencer.node.l1_reader import L1Reader
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
+from sequencer.protocol.items.inbox import Deposit, Segment, decode_entry
+from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Params
-from sequencer.types.events import L1EntriesFinalized, L1FinalityViolated
-from sequencer.types.inbox import Deposit, Segment, decode_entry
-from tests.support.committee import VERIFY, make_genesis
-from tests.support.inbox import add_l1
+from sequencer.testing.devnet.anvil import Anvil
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from tests.support.core.committee import VERIFY, make_genesis
+from tests.support.core.inbox import add_l1
 from tests.support.tools import needs_foundry
 
 pytestmark = needs_foundry

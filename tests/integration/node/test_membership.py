@@ -10,12 +10,12 @@ import pytest
 import trio
 
 from sequencer.cli.main import main
-from sequencer.devnet.network import make_validator_keys
-from sequencer.node.config import NodeConfig
-from sequencer.node.config_file import override
-from sequencer.node.home import Home, HomeError, NodeKeys, compute_peer_ids, read_home, write_home
-from sequencer.node.registration import make_home_registration, rotate_keys
-from sequencer.types.outcome import Status
+from sequencer.node.home.config import NodeConfig
+from sequencer.node.home.config_file import override
+from sequencer.node.home.home import Home, HomeError, NodeKeys, compute_peer_ids, read_home, write_home
+from sequencer.node.home.registration import make_home_registration, rotate_keys
+from sequencer.protocol.items.outcome import Status
+from sequencer.testing.devnet.network import make_validator_keys
 from tests.support.node_cluster import NodeCluster
 from tests.support.waiting import wait_until
 

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from sequencer.devnet.api import wait_until
+from sequencer.testing.devnet.api import wait_until
 
 GUIDE = Path(__file__).parents[3] / "docs" / "operations.md"
 UNSHARE = shlex.split("unshare --map-root-user --mount --net --pid --fork --kill-child --mount-proc")

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.keys import PASSPHRASE_VARIABLE, write_key
 from sequencer.cli.main import main
-from sequencer.devnet.configs import write_homes
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.devnet.ports import find_free_addresses
-from sequencer.keys import PASSPHRASE_VARIABLE, write_key
+from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.ports import find_free_addresses
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ PROGRAM = """
 import sys
 from pathlib import Path
 from p2p.memory import MemoryHub
-from sequencer.node.home import read_home
+from sequencer.node.home.home import read_home
 from sequencer.node.node import NodeHooks
 from sequencer.node.process import run_process
 home, hub = read_home(Path(sys.argv[1])), MemoryHub()

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from sequencer.cli.main import main
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.light import VerifiedState, verify_file
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.light import VerifiedState, verify_file
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from tests.support.node_cluster import NodeCluster
 

@@ -10,9 +10,9 @@ import httpx
 import pytest
 import trio
 
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.server import serve_rpc
 from tests.support.openrpc import validate_call
 from tests.support.rpc_backend import InMemoryBackend
 

@@ -12,8 +12,8 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.transactions import transaction_to_json
-from sequencer.types.bundle import AtLeast
-from sequencer.types.item import SignedBundle
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_signer, make_transfer
 

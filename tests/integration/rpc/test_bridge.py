@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 import trio
 
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Entry, Freeze, encode_inbox_item
+from sequencer.protocol.items.item import check_item
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError
-from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Entry, Freeze, encode_inbox_item
-from sequencer.types.item import check_item
 from tests.integration.rpc.conftest import serve
-from tests.support.inbox import L1_SENDER, add_l1, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, make_next_segment
 from tests.support.rpc_backend import BOB, VALIDATORS, InMemoryBackend, make_genesis, make_transfer
 
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from typing import Any
 
 from sequencer.api.encoding import to_hex, to_json
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.light import verify_receipt
-from sequencer.rpc.bundle_trace import BundleTrace, OrderedCertificate
-from sequencer.rpc.methods.bundles import make_bundle_receipt
-from sequencer.types.attestation import Verdict, VerdictAttestation
-from sequencer.types.bundle import AtLeast, Bundle, Leg
-from sequencer.types.executed import Decision, RollupVerdict, VerdictSource
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import ItemResult, Status
+from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
+from sequencer.node.rpc.methods.bundles import make_bundle_receipt
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.bundle import AtLeast, Bundle, Leg
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.light import verify_receipt
+from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource
 from tests.integration.rpc.conftest import RunningServer
-from tests.support.execution import ALICE as PAYER
-from tests.support.execution import ALPHA
-from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
+from tests.support.core.execution import ALICE as PAYER
+from tests.support.core.execution import ALPHA
+from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
 from tests.support.rpc_backend import ALICE, make_transfer
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"

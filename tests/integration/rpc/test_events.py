@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 import httpx
 import trio
 
-from sequencer.rpc.limits import RpcLimits
-from sequencer.types.commitment import CommitmentCertificate
+from sequencer.node.http.limits import RpcLimits
+from sequencer.protocol.chain.commitment import CommitmentCertificate
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
 

@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from sequencer.api.results import StatusResponse
-from sequencer.errors import InvariantViolation
-from sequencer.rpc.backend import UnavailableError
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.protocol.errors import InvariantViolation
 from tests.integration.rpc.conftest import serve
 from tests.support.rpc_backend import InMemoryBackend
 

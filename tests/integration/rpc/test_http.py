@@ -12,9 +12,9 @@ import trio
 
 from p2p.addresses import HostPort
 from p2p.errors import ListenError
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.server import serve_rpc
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
 

@@ -9,8 +9,8 @@ import httpx
 import pytest
 import trio
 
-from sequencer.rpc import events
-from sequencer.rpc.limits import RpcLimits
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc import events
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend
 

@@ -12,12 +12,27 @@ from msgspec import structs
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.transactions import transaction_to_json
-from sequencer.codec import decode_untyped
-from sequencer.crypto.hashing import Tag, hash_tagged
-from sequencer.crypto.merkle import compute_root
-from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.errors import VerificationError
-from sequencer.light import (
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.methods import state as state_methods
+from sequencer.protocol.chain.genesis import GenesisExecutor, RollupKind
+from sequencer.protocol.codec import decode_untyped
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.attestation import (
+    ExecutorCertificate,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+    compute_attestation_signing_bytes,
+)
+from sequencer.protocol.items.bundle import AtLeast, Leg, Operation
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.leaves import encode_namespace_entry
+from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
+from sequencer.protocol.light import (
     VerifiedAbsence,
     VerifiedCertificate,
     VerifiedFile,
@@ -29,24 +44,9 @@ from sequencer.light import (
     verify_receipt,
     verify_state_proof,
 )
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.methods import state as state_methods
-from sequencer.state.state_proof import StateProof
-from sequencer.types.attestation import (
-    ExecutorCertificate,
-    Verdict,
-    VerdictAttestation,
-    compute_assumption,
-    compute_attestation_signing_bytes,
-)
-from sequencer.types.bundle import AtLeast, Leg, Operation
-from sequencer.types.cross_rollup import CrossRollupMessage
-from sequencer.types.genesis import GenesisExecutor, RollupKind
-from sequencer.types.item import SignedBundle
-from sequencer.types.leaves import encode_namespace_entry
-from sequencer.types.outcome import OutcomeLeaf, Reason, Rejection, Status
+from sequencer.protocol.state.state_proof import StateProof
 from tests.integration.rpc.conftest import RunningServer, serve
-from tests.support.external_rollups import EXTERNAL_GENESIS
+from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.rpc_backend import ALICE, BOB, InMemoryBackend, make_evidence, make_genesis, make_transfer
 
 GOLD = f"balance/gold/{ALICE.public_key.hex()}"

@@ -19,10 +19,10 @@ from wsproto import ConnectionType, WSConnection, events
 
 from p2p.addresses import HostPort
 from sequencer.api.stream import BlockMessage
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.guard import RequestGuard
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.guard import RequestGuard
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.server import serve_rpc
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
 from tests.integration.rpc.conftest import RunningServer

@@ -10,9 +10,9 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.transactions import transaction_to_json
-from sequencer.rpc.limits import RpcLimits
-from sequencer.types.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
-from sequencer.types.item import SignedBundle
+from sequencer.node.http.limits import RpcLimits
+from sequencer.protocol.items.bundle import AtLeast, Condition, Equals, HeightWindow, InRange, NonceIs, TimeWindow
+from sequencer.protocol.items.item import SignedBundle
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import ALICE, BLOCK_INTERVAL_MS, BOB, GENESIS_TIME_MS, InMemoryBackend, make_transfer
 

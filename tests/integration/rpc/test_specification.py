@@ -15,9 +15,9 @@ import trio
 
 from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
-from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.rpc.limits import RpcLimits
-from sequencer.rpc.methods import HANDLERS
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.methods import HANDLERS
+from sequencer.vm.registry import BUILTIN_VMS
 from tests.integration.rpc.conftest import RunningServer
 from tests.support.openrpc import METHODS, validate_params, validate_response
 from tests.support.rpc_backend import make_transfer

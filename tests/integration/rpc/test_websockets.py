@@ -13,14 +13,14 @@ from wsproto import ConnectionType, WSConnection, events
 from sequencer.api.errors import ErrorCode
 from sequencer.api.stream import MAX_REQUEST_BYTES, BlockMessage, SubmitCode, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import WebSocket
-from sequencer.codec import decode, encode
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.rpc.limits import RpcLimits
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Connection, Endpoint
-from sequencer.types.effects import SubmissionResult, SubmissionStatus
-from sequencer.types.outcome import Reason, Rejection
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.rpc_backend import InMemoryBackend, make_transfer
 

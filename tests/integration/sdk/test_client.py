@@ -14,19 +14,19 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.errors import ErrorCode
 from sequencer.api.results import StatusResponse
-from sequencer.errors import LocalError, VerificationError
-from sequencer.light import EvidenceSummary
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.rpc.backend import UnavailableError
+from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.light import EvidenceSummary
+from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint, Params
-from sequencer.types.bundle import AtLeast
-from sequencer.types.effects import SubmissionResult, SubmissionStatus
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Reason, Rejection, Status
-from sequencer.types.primitives import Digest
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.rpc.test_websockets import OverloadedNode
 from tests.support.rpc_backend import (

@@ -9,20 +9,20 @@ from dataclasses import replace
 import pytest
 import trio
 
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError, VerificationError
-from sequencer.light import LightClient
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.rpc.block_feed import make_block_message
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.block_feed import make_block_message
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import LightClient
+from sequencer.protocol.results.executed import Decision
 from sequencer.sdk import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.finality import FinalityVerifier
-from sequencer.types.executed import Decision
-from sequencer.types.outcome import Status
-from tests.support.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
-from tests.support.external_rollups import DELTA, Item, no_verdict, write_leg, yes_verdict
+from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
+from tests.support.core.external_rollups import DELTA, Item, no_verdict, write_leg, yes_verdict
 from tests.support.rpc_backend import InMemoryBackend, make_genesis
 
 GENESIS = replace(DATA_GENESIS, validators=make_genesis().validators)

@@ -11,8 +11,13 @@ from msgspec import structs
 from trio.testing import wait_all_tasks_blocked
 
 from sequencer.api.encoding import to_json
-from sequencer.crypto.pvss import derive_public_key
-from sequencer.errors import LocalError, VerificationError
+from sequencer.protocol.committee import Committee, make_committee
+from sequencer.protocol.crypto.pvss import derive_public_key
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.items import fees
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.sdk import (
     Account,
     BundleBuilder,
@@ -27,14 +32,9 @@ from sequencer.sdk.encryption import round_gas
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import NotFinalError, RejectedError
 from sequencer.sdk.transport import Endpoint, Params
-from sequencer.types import fees
-from sequencer.types.committee import Committee, make_committee
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import MAX_ITEM_GAS
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.sdk.test_client import build_swap, producing_blocks
-from tests.support.encryption import add_encryption_keys
+from tests.support.core.encryption import add_encryption_keys
 from tests.support.rpc_backend import InMemoryBackend, make_genesis
 from tests.support.waiting import wait_until
 

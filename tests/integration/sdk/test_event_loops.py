@@ -19,12 +19,10 @@ import pytest
 import trio
 
 from p2p.addresses import HostPort
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.devnet.rollups import DEFAULT_ROLLUPS
-from sequencer.errors import LocalError
-from sequencer.rpc.config import RpcConfig
-from sequencer.rpc.server import serve_rpc
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.server import serve_rpc
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import (
     Account,
     BundleBuilder,
@@ -39,7 +37,9 @@ from sequencer.sdk import (
 )
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import Call, SyncEvmClient
-from sequencer.types.outcome import Status
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import InstantNode
 from tests.support.devnet import start_devnet
 from tests.unit.specs.markdown import read_document, read_fenced

@@ -10,18 +10,18 @@ from typing import Any
 import pytest
 import trio
 
+from sequencer.api.contracts import load_contract
 from sequencer.cli.evm import FAUCET_WEI, request_ether
-from sequencer.contracts import load_contract
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.errors import LocalError, VerificationError
-from sequencer.ethereum.binding import MARKER_GAS
-from sequencer.ethereum.transaction import get_address
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.ethereum.binding import MARKER_GAS
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, DecryptionError
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import RejectedError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
 from sequencer.sdk.transport import Endpoint, Params
-from sequencer.types.outcome import Status
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.integration.sdk.test_encryption import record_requests
 from tests.support.devnet import DevnetProcess, start_devnet
 

@@ -10,11 +10,11 @@ import trio
 from msgspec.structs import replace
 
 from sequencer.api.results import StatusResponse
-from sequencer.errors import LocalError
-from sequencer.rpc.backend import UnavailableError
+from sequencer.node.rpc.backend import UnavailableError
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Client, Completion, Fate, open_sender
-from sequencer.types.effects import SubmissionResult
-from sequencer.types.outcome import Status
 from tests.integration.rpc.conftest import serve
 from tests.integration.sdk.test_client import DEAD_URL, producing_blocks
 from tests.support.rpc_backend import InMemoryBackend, make_transfer

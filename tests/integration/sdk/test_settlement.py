@@ -12,23 +12,17 @@ import trio
 from msgspec.structs import replace
 
 from sequencer.cli.main import main
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.devnet.anvil import Anvil
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.errors import SequencerError, VerificationError
-from sequencer.ethereum.hashing import keccak
-from sequencer.ethereum.signatures import sign_digest
-from sequencer.ethereum.transaction import get_address
-from sequencer.node.home import read_home
-from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
-from sequencer.sdk.bridge.l1 import L1Client, L1Error
-from sequencer.sdk.bridge.relayer import PostedCheckpoint, Relayer
-from sequencer.sdk.errors import UnreachableError
-from sequencer.types.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
-from sequencer.types.commitment import Commitment, CommitmentCertificate
-from sequencer.types.committee import Validator
-from sequencer.types.epoch_change import EpochChange, L1Certificate
-from sequencer.types.inbox import (
+from sequencer.node.home.home import read_home
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
+from sequencer.protocol.chain.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import SequencerError, VerificationError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.inbox import (
     MAX_FORCED_ITEM_BYTES,
     WEI_PER_GWEI,
     AcceptedCheckpoint,
@@ -37,8 +31,14 @@ from sequencer.types.inbox import (
     Freeze,
     extend_inbox_hash,
 )
-from sequencer.types.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
-from sequencer.types.signing import encode_signers
+from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
+from sequencer.protocol.signing import encode_signers
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
+from sequencer.sdk.bridge.l1 import L1Client, L1Error
+from sequencer.sdk.bridge.relayer import PostedCheckpoint, Relayer
+from sequencer.sdk.errors import UnreachableError
+from sequencer.testing.devnet.anvil import Anvil
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.tools import needs_foundry
 
 pytestmark = needs_foundry

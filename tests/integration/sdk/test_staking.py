@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 import trio
 
-from sequencer.errors import VerificationError
-from sequencer.keys import write_key
+from sequencer.api.keys import write_key
+from sequencer.protocol.chain.evidence import Equivocation, encode_evidence
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.sdk import Account, Client, make_registration
-from sequencer.types.evidence import Equivocation, encode_evidence
-from sequencer.types.outcome import Status
-from sequencer.types.private_keys import PrivateKeys
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.integration.sdk.test_client import producing_blocks
+from tests.support.core.staking import UNIT, make_seed, make_signer
 from tests.support.rpc_backend import InMemoryBackend, make_evidence
-from tests.support.staking import UNIT, make_seed, make_signer
 
 ALICE = Account(make_seed("alice"))
 

@@ -17,7 +17,7 @@ from sequencer.api.encoding import (
     read_amount,
     to_json,
 )
-from sequencer.errors import DecodeError
+from sequencer.protocol.errors import DecodeError
 
 
 def test_brackets_in_strings_do_not_count_as_nesting() -> None:

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from sequencer.api.erc7796 import ConditionLimitError
-from sequencer.codec import U64_MAX
-from sequencer.errors import DecodeError
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.bundle import Condition, Equals, HeightWindow, TimeWindow
 from sequencer.sdk import conditional
-from sequencer.types.bundle import Condition, Equals, HeightWindow, TimeWindow
 from tests.unit.api.test_transactions import read_leg
 
 BOB = bytes(31) + b"\x0b"

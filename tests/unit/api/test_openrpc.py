@@ -15,7 +15,7 @@ from referencing.jsonschema import DRAFT7
 
 from sequencer.api import encoding, ethereum
 from sequencer.api.openrpc import render_document
-from sequencer.errors import DecodeError
+from sequencer.protocol.errors import DecodeError
 from tests.support.openrpc import DOCUMENT, METHODS, PATH, validate, validate_params, validate_response
 from tests.support.repository import ROOT
 from tests.support.tools import NODE_MODULES, needs_node

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from sequencer.api.encoding import parse_json
 from sequencer.api.transactions import read_bundle, read_item, transaction_to_json
-from sequencer.errors import DecodeError
-from sequencer.types import bundle as bundles
-from sequencer.types.bundle import (
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items import bundle as bundles
+from sequencer.protocol.items.bundle import (
     AccessMode,
     AtLeast,
     Bundle,
@@ -26,7 +26,7 @@ from sequencer.types.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.types.item import SignedBundle
+from sequencer.protocol.items.item import SignedBundle
 from tests.support.rpc_backend import make_genesis, make_transfer
 
 GENESIS = make_genesis()

@@ -8,9 +8,9 @@ import pytest
 
 from sequencer.api.encoding import to_json
 from sequencer.cli.bundle_trace import explain, format_steps
-from sequencer.rpc.methods.bundles import make_bundle_receipt
+from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from tests.integration.rpc.test_bundle_receipt import make_external_trace
-from tests.support.external_rollups import EXTERNAL_GENESIS
+from tests.support.core.external_rollups import EXTERNAL_GENESIS
 
 
 def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:

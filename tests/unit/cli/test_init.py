@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from p2p.addresses import compute_peer_id
+from sequencer.api.keys import KeyFileError, read_key
 from sequencer.cli.main import main
-from sequencer.keys import KeyFileError, read_key
-from sequencer.node.home import compute_peer_ids, read_home
-from sequencer.node.identity import check_validator_keys, find_executor_identity, make_network_config
-from sequencer.node.key_sets import KEY_SET_FILES
-from sequencer.node.registration import make_home_registration
+from sequencer.node.home.home import compute_peer_ids, read_home
+from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
+from sequencer.node.home.key_sets import KEY_SET_FILES
+from sequencer.node.home.registration import make_home_registration
 
 
 @pytest.fixture(scope="module")

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.keys import read_key
 from sequencer.cli.main import main
-from sequencer.devnet.evm_genesis import derive_key
-from sequencer.ethereum.state import read_account
-from sequencer.ethereum.transaction import get_address
-from sequencer.execution.vm.evm.mailbox import MAILBOX_ADDRESS
-from sequencer.keys import read_key
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk import Account
-from sequencer.types.genesis import Genesis
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 
 @pytest.fixture(autouse=True)

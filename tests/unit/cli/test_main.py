@@ -14,7 +14,7 @@ from sequencer import __version__
 from sequencer.cli.common import run_guarded
 from sequencer.cli.main import main
 from sequencer.cli.output import print_result
-from sequencer.errors import LocalError, SequencerError, StoreError, VerificationError
+from sequencer.protocol.errors import LocalError, SequencerError, StoreError, VerificationError
 from tests.support.cli import list_commands
 
 SLOW_IMPORTS = {"trio", "libp2p", "httpx", "starlette", "h11", "nacl", "cryptography", "pyrsistent", "psutil"}

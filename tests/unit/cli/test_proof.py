@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli import proof as commands
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import VerificationError
-from sequencer.light import LightClient
-from sequencer.types.proofs import Receipt
-from tests.support.execution import GENESIS
-from tests.support.proof_files import make_late_receipt
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.light import LightClient
+from sequencer.protocol.results.proofs import Receipt
+from tests.support.core.execution import GENESIS
+from tests.support.core.proof_files import make_late_receipt
 
 RECEIPT = make_late_receipt()
 ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()

@@ -10,13 +10,13 @@ from p2p.addresses import compute_peer_id, encode_base58, is_peer_id
 from sequencer.cli.common import CommandError
 from sequencer.cli.init import parse_validators
 from sequencer.cli.main import main
-from sequencer.devnet.configs import write_homes
-from sequencer.devnet.directory import RunOptions, choose_rpc_ports, create
-from sequencer.devnet.errors import DevnetError
-from sequencer.devnet.load.generator import Phase
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.errors import LocalError
-from sequencer.node.home import read_home
+from sequencer.node.home.home import read_home
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.directory import RunOptions, choose_rpc_ports, create
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.load.generator import Phase
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.errors import LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.types.item import check_item
-from sequencer.types.outcome import Status
-from tests.support.execution import (
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.items.outcome import Status
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BOB,

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from sequencer.execution.atomicity import decisions
-from sequencer.types.bundle import AccessMode, AtLeast, Leg, Operation, OutputReference
-from sequencer.types.outcome import MAX_REASON_BYTES, Status
-from tests.support.execution import (
+from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation, OutputReference
+from sequencer.protocol.items.outcome import MAX_REASON_BYTES, Status
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BALANCE,

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.crypto.hashing import ZERO_DIGEST
 from sequencer.execution.atomicity.audit import MAX_REPEATED_DISPUTES
-from sequencer.types.attestation import Attestation
-from sequencer.types.bundle import Operation, OutputReference
-from tests.support.execution import ALPHA, BALANCE, BOB, make_leg, transfer
-from tests.support.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.attestation import Attestation
+from sequencer.protocol.items.bundle import Operation, OutputReference
+from tests.support.core.execution import ALPHA, BALANCE, BOB, make_leg, transfer
+from tests.support.core.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
 
 
 def assert_disputed(pair: NodePair, attestation: Attestation, is_frozen: bool) -> None:

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.vm.builtin.interpreter import BuiltinVM
-from sequencer.execution.vm.builtin.transfer import make_balance_key
+from sequencer.protocol.items.bundle import Bundle, NonceIs, OutputReference
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk import BundleBuilder, operation
-from sequencer.types.bundle import Bundle, NonceIs, OutputReference
-from sequencer.types.outcome import Reason, Rejection, Status
-from tests.support.execution import ACCOUNTS, ALICE, ALPHA, BETA, BOB, CAROL, FEE_BALANCE, make_leg, transfer
-from tests.support.external_rollups import (
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.builtin.transfer import make_balance_key
+from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BETA, BOB, CAROL, FEE_BALANCE, make_leg, transfer
+from tests.support.core.external_rollups import (
     DELTA,
     EPSILON,
     EXTERNAL_GENESIS,
@@ -25,7 +25,7 @@ from tests.support.external_rollups import (
     write_leg,
     yes_verdict,
 )
-from tests.support.reference import ComparedHarness
+from tests.support.core.reference import ComparedHarness
 
 LIMIT = 10
 """The default blocking limit, in heights."""

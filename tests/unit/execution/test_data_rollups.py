@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.codec import U64_MAX
-from sequencer.devnet.rollups import parse_rollups
-from sequencer.errors import DecodeError, LocalError
-from sequencer.mempool.tables import FeeReservations
+from sequencer.ordering.mempool.tables import FeeReservations
+from sequencer.protocol.chain.genesis import DATA_VM
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items.bundle import HeightWindow, Leg
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk.builder import MAX_ENTRY_BYTES, BundleBuilder, pack_entries
-from sequencer.types.bundle import HeightWindow, Leg
-from sequencer.types.genesis import DATA_VM
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Reason, Rejection, Status
-from tests.support.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
-from tests.support.execution import ALICE, ALPHA, BALANCE, BOB, FEE_BALANCE, get_root, make_leg, set_key, transfer
-from tests.support.external_rollups import DECIDE_WITHIN, DELTA, write_leg, yes_verdict
+from sequencer.testing.devnet.genesis.rollups import parse_rollups
+from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
+from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, FEE_BALANCE, get_root, make_leg, set_key, transfer
+from tests.support.core.external_rollups import DECIDE_WITHIN, DELTA, write_leg, yes_verdict
 
 
 @pytest.fixture

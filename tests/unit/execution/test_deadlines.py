@@ -13,14 +13,14 @@ from functools import partial
 
 import pytest
 
-from sequencer.errors import LocalError
 from sequencer.execution.atomicity.pending_table import PendingLimit
-from sequencer.types.attestation import HeartbeatAttestation, RootAttestation
-from sequencer.types.bundle import Leg, Operation, OutputReference
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import Reason, Status
-from tests.support.execution import ALICE, ALPHA, BOB, FEE_BALANCE, GAMMA, make_child, make_leg, transfer
-from tests.support.external_rollups import (
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.attestation import HeartbeatAttestation, RootAttestation
+from sequencer.protocol.items.bundle import Leg, Operation, OutputReference
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Reason, Status
+from tests.support.core.execution import ALICE, ALPHA, BOB, FEE_BALANCE, GAMMA, make_child, make_leg, transfer
+from tests.support.core.external_rollups import (
     DECIDE_WITHIN,
     DELTA,
     EPSILON,

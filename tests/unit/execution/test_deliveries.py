@@ -9,14 +9,14 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging import deliveries
-from sequencer.execution.vm.builtin.context import make_outbox_key
-from sequencer.types.assets import sum_assets
-from sequencer.types.bundle import AtLeast, Bundle, Operation
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.item import CheckedItem, check_item
-from sequencer.types.outcome import ItemResult, OutcomeLeaf, Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest
-from tests.support.execution import (
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.bundle import AtLeast, Bundle, Operation
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
+from sequencer.vm.builtin.context import make_outbox_key
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BALANCE,

@@ -8,22 +8,22 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.devnet.evm_genesis import ACCOUNT_BALANCE
-from sequencer.ethereum.block import BASE_FEE, COINBASE
-from sequencer.ethereum.hashing import keccak
-from sequencer.ethereum.state import read_head
-from sequencer.ethereum.transaction import decode_transaction
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
-from sequencer.light.receipts import verify_receipt
-from sequencer.store.encoding import decode_executed_block, encode_executed_block
-from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.outcome import Reason, Rejection, Status
-from tests.support.evm import (
+from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.ethereum.block import BASE_FEE, COINBASE
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.transaction import decode_transaction
+from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.light.receipts import verify_receipt
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
+from tests.support.core.evm import (
     ALICE,
     BOB,
     CAROL,
@@ -36,7 +36,7 @@ from tests.support.evm import (
     make_evm_genesis,
     sign,
 )
-from tests.support.execution import make_child, make_leg, sign_certificate
+from tests.support.core.execution import make_child, make_leg, sign_certificate
 
 COUNTER, REVERTER, LOOP = (number.to_bytes(20) for number in (0x100, 0x200, 0x300))
 CONTRACTS = {

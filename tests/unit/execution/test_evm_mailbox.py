@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from eth_abi.abi import encode
 
-from sequencer.ethereum.block import Log
-from sequencer.execution.vm.evm.mailbox import (
+from sequencer.protocol.ethereum.block import Log
+from sequencer.vm.evm.mailbox import (
     MAILBOX_ADDRESS,
     MAX_MESSAGE_BYTES,
     MAX_MESSAGES,

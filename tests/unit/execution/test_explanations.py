@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.errors import LocalError
 from sequencer.execution.engine.explanations import AncestorWait
-from sequencer.types.bundle import AtLeast
-from sequencer.types.outcome import Status
-from tests.support.execution import ALPHA, BALANCE, BOB, make_child, make_leg, transfer
-from tests.support.external_rollups import DELTA, ExternalHarness, no_verdict, write_leg, yes_verdict
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.outcome import Status
+from tests.support.core.execution import ALPHA, BALANCE, BOB, make_child, make_leg, transfer
+from tests.support.core.external_rollups import DELTA, ExternalHarness, no_verdict, write_leg, yes_verdict
 
 RUNS = frozenset({DELTA})
 FAILING = make_leg(DELTA, conditions=(AtLeast("kv/none", 5),))

@@ -8,22 +8,22 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.crypto.merkle import compute_root
 from sequencer.execution.engine.commitments import EMPTY_ROOT
 from sequencer.execution.messaging import deliveries
 from sequencer.execution.messaging.deliveries import make_in_flight_key
-from sequencer.execution.vm.builtin.context import make_outbox_key
-from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.interop.speculation import Speculation
-from sequencer.types.assets import sum_assets
-from sequencer.types.attestation import Verdict, VerdictAttestation
-from sequencer.types.bundle import Bundle, Operation
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.leaves import MerklePath
-from sequencer.types.outcome import Status
-from sequencer.types.primitives import SYSTEM_NAMESPACE, Digest
-from tests.support.execution import ALICE, ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
-from tests.support.external_rollups import (
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
+from sequencer.replica.attestation.speculation import Speculation
+from sequencer.vm.builtin.context import make_outbox_key
+from sequencer.vm.builtin.transfer import make_balance_key
+from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
+from tests.support.core.external_rollups import (
     DECIDE_WITHIN,
     DELTA,
     EMPTY_ASSUMPTION,

@@ -14,13 +14,13 @@ import pytest
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
-from sequencer.types.attestation import Verdict
-from sequencer.types.bundle import Bundle, HeightWindow, Operation, OutputReference
-from sequencer.types.executed import RollupVerdict, VerdictSource
-from sequencer.types.genesis import Rollup, RollupKind
-from sequencer.types.outcome import Status
-from tests.support.execution import ALPHA, BOB, GAMMA, make_child, make_leg, set_key, transfer
-from tests.support.external_rollups import (
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.items.attestation import Verdict
+from sequencer.protocol.items.bundle import Bundle, HeightWindow, Operation, OutputReference
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
+from tests.support.core.execution import ALPHA, BOB, GAMMA, make_child, make_leg, set_key, transfer
+from tests.support.core.external_rollups import (
     DELTA,
     EPSILON,
     EXTERNAL_GENESIS,

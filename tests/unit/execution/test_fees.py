@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.state.journal import measure_entry
-from sequencer.types.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
-from sequencer.types.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
-from sequencer.types.parameters import Parameters
-from tests.support.execution import (
+from sequencer.protocol.items.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
+from sequencer.protocol.items.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.journal import measure_entry
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BETA,
@@ -23,8 +23,8 @@ from tests.support.execution import (
     set_key,
     transfer,
 )
-from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
-from tests.support.reference import ComparedHarness
+from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
+from tests.support.core.reference import ComparedHarness
 
 PRICES = Parameters()
 GENESIS = replace(EXTERNAL_GENESIS, parameters=PRICES)

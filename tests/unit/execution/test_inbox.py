@@ -7,24 +7,32 @@ from typing import Any
 
 import pytest
 
-from sequencer.codec import U64_MAX
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import LocalError
-from sequencer.ethereum.state import read_account, read_head
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
-from sequencer.light import verify_receipt
-from sequencer.types import inbox
-from sequencer.types.block_layout import list_block_items
-from sequencer.types.bundle import Bundle, Operation
-from sequencer.types.executed import ExecutedBlock
-from sequencer.types.inbox import AcceptedCheckpoint, Deposit, Entry, ForcedItem, Freeze, Segment, compute_entry_id
-from sequencer.types.item import check_item
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
-from tests.support import evm
-from tests.support.execution import (
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.state import read_account, read_head
+from sequencer.protocol.items import inbox
+from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.inbox import (
+    AcceptedCheckpoint,
+    Deposit,
+    Entry,
+    ForcedItem,
+    Freeze,
+    Segment,
+    compute_entry_id,
+)
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.light import verify_receipt
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
+from sequencer.protocol.results.block_layout import list_block_items
+from sequencer.protocol.results.executed import ExecutedBlock
+from tests.support.core import evm
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BETA,
@@ -38,7 +46,7 @@ from tests.support.execution import (
     transfer,
     verify_token,
 )
-from tests.support.external_rollups import (
+from tests.support.core.external_rollups import (
     DELTA,
     EXTERNAL_GENESIS,
     ExternalHarness,
@@ -48,7 +56,7 @@ from tests.support.external_rollups import (
     write_leg,
     yes_verdict,
 )
-from tests.support.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
 
 EVM_ALICE = evm.ALICE.rjust(32, b"\0")
 EVM_ROLLUP = evm.ROLLUPS[evm.CHAIN_A]

@@ -6,8 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.crypto.merkle import compute_root
-from sequencer.errors import LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging.deliveries import (
     MAX_IN_FLIGHT,
@@ -25,7 +23,17 @@ from sequencer.execution.messaging.deliveries import (
     reserve_sends,
 )
 from sequencer.execution.messaging.outbox import Outbox, OutboxTracker
-from sequencer.execution.vm.builtin.context import (
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.vm.builtin.context import (
     MAX_SENDS_PER_LEG,
     LegContext,
     LegOrigin,
@@ -33,16 +41,19 @@ from sequencer.execution.vm.builtin.context import (
     Value,
     make_outbox_key,
 )
-from sequencer.execution.vm.registry import BUILTIN_VMS, make_vm_factories
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import build_tree
-from sequencer.types.assets import sum_assets
-from sequencer.types.bundle import Operation
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.genesis import Genesis
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.primitives import StateValue
-from tests.support.execution import ALICE, ALPHA, BALANCE, BETA, BOB, GAMMA, GENESIS, RESERVE, EngineHarness, make_leg
+from sequencer.vm.registry import BUILTIN_VMS, make_vm_factories
+from tests.support.core.execution import (
+    ALICE,
+    ALPHA,
+    BALANCE,
+    BETA,
+    BOB,
+    GAMMA,
+    GENESIS,
+    RESERVE,
+    EngineHarness,
+    make_leg,
+)
 
 USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1

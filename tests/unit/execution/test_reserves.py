@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.codec import U64_MAX
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.merkle import compute_root
-from sequencer.types.attestation import RootAttestation
-from sequencer.types.bundle import Bundle, Operation, OutputReference
-from sequencer.types.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.types.leaves import MerklePath
-from tests.support.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, RESERVE, make_leg, transfer
-from tests.support.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
-from tests.support.reference import ComparedHarness
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.attestation import RootAttestation
+from sequencer.protocol.items.bundle import Bundle, Operation, OutputReference
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, RESERVE, make_leg, transfer
+from tests.support.core.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
+from tests.support.core.reference import ComparedHarness
 
 HELD = BALANCE * len(ACCOUNTS)
 """The initial reserve of each asset on alpha, delta and epsilon."""

@@ -9,26 +9,26 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from sequencer.codec import decode, encode
-from sequencer.errors import DecodeError, LocalError
-from sequencer.ethereum.hashing import keccak
-from sequencer.ethereum.signatures import sign_digest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking import candidates, ledger, unbonding
 from sequencer.execution.staking.election import assign_powers, get_election_limits
 from sequencer.execution.staking.slashing import read_slashings
-from sequencer.simulation.reference import translate
-from sequencer.state.journal import Journal
-from sequencer.state.state_tree import StateTree
-from sequencer.types.accusation import L1Offence, SignedCheckpoint, make_l1_offence
-from sequencer.types.committee import Committee, Validator
-from sequencer.types.item import SignedBundle
-from sequencer.types.l1 import L1Config
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.items.accusation import L1Offence, SignedCheckpoint, make_l1_offence
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.testing.simulation.reference import translate
 from sequencer_spec.execution import election as spec_election
 from sequencer_spec.execution import staking as spec_staking
 from sequencer_spec.types import committee as spec_committee
 from sequencer_spec.types.genesis import Genesis as SpecGenesis
-from tests.support.staking import (
+from tests.support.core.staking import (
     EPOCH_MS,
     L1,
     UNBONDING_MS,

@@ -7,19 +7,19 @@ from typing import Any
 
 import pytest
 
-from sequencer.codec import U64_MAX
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import VerificationError
 from sequencer.execution.proofs import build_receipt
-from sequencer.light import verify_receipt
-from sequencer.simulation.reference import ReferenceInterpreter
-from sequencer.types.bundle import Argument, HeightWindow, Leg, NonceIs, Operation, OutputReference
-from sequencer.types.item import SYSTEM_ITEM_KIND, ItemKind
-from sequencer.types.outcome import ItemResult, Rejection, Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.primitives import SYSTEM_NAMESPACE
-from sequencer.types.proofs import Receipt
-from tests.support.execution import (
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.bundle import Argument, HeightWindow, Leg, NonceIs, Operation, OutputReference
+from sequencer.protocol.items.item import SYSTEM_ITEM_KIND, ItemKind
+from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
+from sequencer.protocol.light import verify_receipt
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.results.proofs import Receipt
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from tests.support.core.execution import (
     ALICE,
     ALPHA,
     BOB,

@@ -5,20 +5,20 @@ from __future__ import annotations
 from pathlib import Path
 
 from sequencer.api.results import BundleStatus
-from sequencer.crypto.hashing import ZERO_DIGEST
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.light import verify_receipt
-from sequencer.node.bundle_trace import read_bundle_trace
-from sequencer.node.rpc_backend import build_stored_receipt
-from sequencer.store.node_store import NodeStore
-from sequencer.types.attestation import Verdict
-from sequencer.types.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.bundle import Bundle
-from sequencer.types.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
-from sequencer.types.outcome import Status
-from tests.support.execution import ALPHA, sign_certificate
-from tests.support.external_rollups import (
+from sequencer.node.rpc.node_backend import build_stored_receipt
+from sequencer.node.rpc.trace_reader import read_bundle_trace
+from sequencer.node.store.node_store import NodeStore
+from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
+from sequencer.protocol.items.attestation import Verdict
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import verify_receipt
+from tests.support.core.execution import ALPHA, sign_certificate
+from tests.support.core.external_rollups import (
     DELTA,
     EXTERNAL_GENESIS,
     ExternalHarness,

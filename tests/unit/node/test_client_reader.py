@@ -8,8 +8,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from sequencer.node import client_reader
-from sequencer.rpc.backend import UnavailableError
+from sequencer.node.executor import client_reader
+from sequencer.node.rpc.backend import UnavailableError
 
 
 async def test_A39_read_waits_for_the_last_committed_block_and_fails_if_the_client_stays_behind(

@@ -12,9 +12,9 @@ import trio
 
 from p2p.addresses import HostPort
 from sequencer.cli.main import main
-from sequencer.node.config import NodeConfig, Role
-from sequencer.node.config_file import ConfigError, parse_config, render_config
-from sequencer.node.home import HomeError, change_setting, read_config, read_home
+from sequencer.node.home.config import NodeConfig, Role
+from sequencer.node.home.config_file import ConfigError, parse_config, render_config
+from sequencer.node.home.home import HomeError, change_setting, read_config, read_home
 from sequencer.node.node import run_node, unwrap_exception_group
 from tests.support.node_cluster import NodeCluster
 

@@ -10,11 +10,11 @@ import pytest
 import trio
 import trio.testing
 
-from sequencer.errors import StoreError
-from sequencer.node.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
-from sequencer.rpc.cpu_budget import CURRENT_METER
-from sequencer.store.interface import StoreEffect
-from sequencer.types.effects import (
+from sequencer.node.http.cpu_budget import CURRENT_METER
+from sequencer.node.runtime.driver import MAX_PENDING_SUBMISSIONS, TooManyRequests
+from sequencer.node.store.interface import StoreEffect
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host.effects import (
     BanPeer,
     CallClient,
     CheckItems,
@@ -27,7 +27,7 @@ from sequencer.types.effects import (
     SubmissionResult,
     SubmissionStatus,
 )
-from sequencer.types.events import (
+from sequencer.protocol.host.events import (
     BlocksLoaded,
     Continued,
     Event,
@@ -37,9 +37,9 @@ from sequencer.types.events import (
     PeerConnected,
     TimerFired,
 )
-from sequencer.types.execution_api import FinalizeBlock
-from sequencer.types.outcome import Reason, Rejection
-from sequencer.types.recovery import RecordKind, VoteRecord
+from sequencer.protocol.host.execution_api import FinalizeBlock
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
 from tests.support.waiting import wait_until
 
@@ -212,7 +212,7 @@ async def test_client_is_charged_for_a_check_only_if_the_item_is_rejected(
     driver = make_driver(ScriptedCore(script), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
     CURRENT_METER.set(meter := Mock())
-    with patch("sequencer.rpc.cpu_budget.Stopwatch.read", return_value=2):
+    with patch("sequencer.node.http.cpu_budget.Stopwatch.read", return_value=2):
         await driver.submit([b"item"])
     meter.charge.assert_called_once_with(2 if rejection else 0)
 

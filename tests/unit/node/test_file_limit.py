@@ -11,8 +11,8 @@ import trio
 from trio.testing import MockClock
 
 from p2p.sockets import serve_listeners
-from sequencer.errors import LocalError
 from sequencer.node.file_limit import PREFERRED_LIMIT, count_reserved_descriptors, fit_rpc_connections
+from sequencer.protocol.errors import LocalError
 
 
 @pytest.mark.parametrize(("hard", "granted", "cap"), [(512, 512, 212), (resource.RLIM_INFINITY, PREFERRED_LIMIT, 640)])

@@ -10,7 +10,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
-from sequencer.node.follower_server import (
+from sequencer.node.peers.follower_server import (
     ALLOWED_PEER_WEIGHT,
     MAX_REQUESTS,
     MAX_REQUESTS_PER_FOLLOWER,
@@ -18,9 +18,8 @@ from sequencer.node.follower_server import (
     RESPONSE_BYTES_PER_SECOND,
     FollowerServer,
 )
-from sequencer.types.evidence import Evidence, InvalidBatch, SignedDigest, find_equivocation
-from sequencer.types.parameters import MAX_BATCH_PAYLOAD_BYTES
-from sequencer.types.peer_messages import (
+from sequencer.protocol.chain.evidence import Evidence, InvalidBatch, SignedDigest, find_equivocation
+from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,
     Channel,
@@ -36,7 +35,8 @@ from sequencer.types.peer_messages import (
     SyncResponse,
     decode_message,
 )
-from sequencer.types.signing import SignatureKind
+from sequencer.protocol.parameters import MAX_BATCH_PAYLOAD_BYTES
+from sequencer.protocol.signing import SignatureKind
 from tests.support.node_fakes import FakeProgress, GatedStore
 from tests.support.store import ChainBuilder, make_batch, make_digest, make_home, open_store
 from tests.support.waiting import wait_until

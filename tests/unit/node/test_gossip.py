@@ -11,13 +11,13 @@ import trio.testing
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
-from sequencer.codec import encode
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.errors import DecodeError
-from sequencer.node.gossip import MAX_WAITING_BYTES, GossipBatcher, check_envelope, decode_envelope
-from sequencer.node.verdict_gossip import VerdictGossip
+from sequencer.node.peers.gossip import MAX_WAITING_BYTES, GossipBatcher, check_envelope, decode_envelope
+from sequencer.node.peers.verdict_gossip import VerdictGossip
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.types.parameters import MAX_ITEM_BYTES
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 TIME = bytes(8)
 

@@ -10,8 +10,8 @@ import pytest
 import trio
 from prometheus_client import CollectorRegistry
 
-from sequencer.node.group_commit import MAX_PENDING_BYTES, GroupCommit
-from sequencer.types.effects import Effect, PersistBatch
+from sequencer.node.runtime.group_commit import MAX_PENDING_BYTES, GroupCommit
+from sequencer.protocol.host.effects import Effect, PersistBatch
 from tests.support.node_fakes import GatedStore, make_send
 from tests.support.store import make_batch
 from tests.support.waiting import wait_until

@@ -10,9 +10,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from sequencer.devnet.network import DevnetConfig, generate_network
 from sequencer.node.health import HealthMonitor
-from sequencer.types.epoch_change import Membership
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)

@@ -11,12 +11,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from sequencer.codec import encode
-from sequencer.devnet.configs import write_homes
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.errors import LocalError, StoreError
-from sequencer.node.home import GENESIS_FILE, Home, HomeError, change_setting, read_home, write_home
+from sequencer.node.home.home import GENESIS_FILE, Home, HomeError, change_setting, read_home, write_home
 from sequencer.node.logs import open_log
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import LocalError, StoreError
+from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 
 @pytest.fixture

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from sequencer.node.inbox import MAX_INBOX_BYTES, MAX_INBOX_EVENTS, OLDEST_FIRST_INTERVAL, Inbox
-from sequencer.types.batch import Batch, BatchHeader
-from sequencer.types.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived, PeerDisconnected
-from sequencer.types.peer_messages import Have
+from sequencer.node.peers.inbox import MAX_INBOX_BYTES, MAX_INBOX_EVENTS, OLDEST_FIRST_INTERVAL, Inbox
+from sequencer.protocol.chain.batch import Batch, BatchHeader
+from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived, PeerDisconnected
+from sequencer.protocol.host.peer_messages import Have
 
 SIZE = 1 << 18
 CONTROL = MessageReceived(1, Have((), (0,), ()))

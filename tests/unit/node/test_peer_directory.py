@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from p2p.addresses import HostPort
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.node.config import NodeConfig, P2pConfig
-from sequencer.node.home import Home
-from sequencer.node.peer_directory import FIRST_SEED_ID, PeerDirectory
+from sequencer.node.home.config import NodeConfig, P2pConfig
+from sequencer.node.home.home import Home
+from sequencer.node.home.peer_directory import FIRST_SEED_ID, PeerDirectory
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 NETWORK = generate_network(DevnetConfig(2, "alpha", 1))
 OWN, OTHER = NETWORK.genesis.committee.validators

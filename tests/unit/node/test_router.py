@@ -18,29 +18,28 @@ from p2p.network import (
     MessageArrived,
     ValidationResult,
 )
-from sequencer.codec import encode
-from sequencer.devnet.network import DevnetConfig, generate_network
-from sequencer.node.config import NodeConfig, P2pConfig
-from sequencer.node.follower_server import FollowerServer
-from sequencer.node.home import Home, NodeKeys
-from sequencer.node.identity import make_network_config
-from sequencer.node.inbox import MAX_INBOX_BYTES, Inbox
+from sequencer.node.home.config import NodeConfig, P2pConfig
+from sequencer.node.home.home import Home, NodeKeys
+from sequencer.node.home.identity import make_network_config
+from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
-from sequencer.node.peer_directory import PeerDirectory
-from sequencer.node.peer_limiter import RESPONSE_BURST_BYTES, SHARE_MESSAGE_BURST, PeerLimiter
-from sequencer.node.router import MessageRouter
-from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.types.batch import Batch, BatchHeader
-from sequencer.types.epoch_change import Membership
-from sequencer.types.events import (
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.peers.inbox import MAX_INBOX_BYTES, Inbox
+from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, SHARE_MESSAGE_BURST, PeerLimiter
+from sequencer.node.peers.router import MessageRouter
+from sequencer.protocol.chain.batch import Batch, BatchHeader
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.codec import encode
+from sequencer.protocol.host.events import (
     ExecutorVotesReceived,
     ItemsGossiped,
     MessageReceived,
     PeerConnected,
     PeerDisconnected,
 )
-from sequencer.types.genesis import Genesis
-from sequencer.types.peer_messages import (
+from sequencer.protocol.host.peer_messages import (
     Batches,
     Channel,
     DecryptionShares,
@@ -53,7 +52,8 @@ from sequencer.types.peer_messages import (
     decode_message,
     encode_message,
 )
-from sequencer.types.vote import Vote, VoteKind
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.event_log import EventLog
 from tests.support.node_fakes import GatedStore
 from tests.support.waiting import wait_until

@@ -13,12 +13,12 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from sequencer.api.results import RollupStatus
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.publisher import Publisher
-from sequencer.node.rpc_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups
-from sequencer.rpc.backend import UnavailableError
-from sequencer.types.genesis import RollupKind
-from tests.support.execution import make_child
-from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg
+from sequencer.node.rpc.backend import UnavailableError
+from sequencer.node.rpc.node_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups
+from sequencer.node.runtime.publisher import Publisher
+from sequencer.protocol.chain.genesis import RollupKind
+from tests.support.core.execution import make_child
+from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg
 
 
 class Node:

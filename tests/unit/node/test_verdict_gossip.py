@@ -8,13 +8,12 @@ import pytest
 import trio
 import trio.testing
 
-from sequencer.codec import decode, encode
-from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.errors import PeerError
-from sequencer.interop.attester import ExecutorIdentity
-from sequencer.interop.faulty_executor import falsify, falsify_votes
-from sequencer.node.verdict_gossip import VerdictGossip, VerdictValidator
-from sequencer.types.attestation import (
+from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
+from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.items.attestation import (
     Attestation,
     ExecutorVote,
     HeartbeatAttestation,
@@ -23,8 +22,9 @@ from sequencer.types.attestation import (
     VerdictAttestation,
     compute_attestation_signing_bytes,
 )
-from sequencer.types.genesis import GenesisExecutor, Rollup, RollupKind
-from tests.support.execution import GENESIS
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.testing.byzantine.faulty_executor import falsify, falsify_votes
+from tests.support.core.execution import GENESIS
 from tests.unit.node.test_gossip import Sink, drain
 
 IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))

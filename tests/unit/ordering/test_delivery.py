@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from sequencer.ordering.delivery import DeliveryQueue
-from sequencer.types.batch import Batch
-from sequencer.types.block import BlockHeader, FinalizedBlock
-from sequencer.types.primitives import Digest, Position, Tip, ValidatorIndex
-from sequencer.types.vote import VoteKind
-from tests.support.committee import SigningCommittee, at, set_tip, tip
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.primitives import Digest, Position, Tip, ValidatorIndex
+from tests.support.core.committee import SigningCommittee, at, set_tip, tip
 
 SIGNERS = SigningCommittee()
 CHAIN = SIGNERS.chain(1, 6)

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.ordering.total_order import compute_batch_order, compute_lane_order
-from tests.support.committee import SigningCommittee, name_digest
+from tests.support.core.committee import SigningCommittee, name_digest
 
 SIGNERS = SigningCommittee()
 HEADER = SIGNERS.child(SIGNERS.root)

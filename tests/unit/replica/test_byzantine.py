@@ -6,15 +6,15 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus import block_tree
-from sequencer.store import interface
-from sequencer.sync import backward_sync
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.block import Proposal
-from sequencer.types.evidence import SignedDigest
-from sequencer.types.peer_messages import (
+from sequencer.node.store import interface
+from sequencer.ordering.consensus import block_tree
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import (
     MAX_SYNC_BLOCKS,
     Batches,
     EvidenceMessage,
@@ -25,9 +25,9 @@ from sequencer.types.peer_messages import (
     SyncRequest,
     SyncResponse,
 )
-from sequencer.types.primitives import Tip
-from sequencer.types.vote import Certificate, Vote, VoteKind
-from tests.support.committee import (
+from sequencer.protocol.primitives import Tip
+from sequencer.replica.sync import backward_sync
+from tests.support.core.committee import (
     INVALID_SIGNATURE,
     PARAMETERS,
     SigningCommittee,
@@ -36,7 +36,13 @@ from tests.support.committee import (
     set_tip,
     tip,
 )
-from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, is_executed, make_bundle
+from tests.support.core.replicas import (
+    ReplicaCluster,
+    assert_no_equivocation,
+    assert_prefixes,
+    is_executed,
+    make_bundle,
+)
 
 GROUP = SigningCommittee()
 BYZANTINE = 3

@@ -8,11 +8,11 @@ from dataclasses import replace
 import pytest
 
 from sequencer.execution.engine import claims
-from sequencer.types import effects as out
-from sequencer.types.claims import compute_claims_root
-from sequencer.types.commitment import CommitmentVote
-from tests.support.committee import PARAMETERS, make_genesis
-from tests.support.replicas import ReplicaCluster
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.results.claims import compute_claims_root
+from tests.support.core.committee import PARAMETERS, make_genesis
+from tests.support.core.replicas import ReplicaCluster
 
 GENESIS = make_genesis(parameters=replace(PARAMETERS, epoch_ms=1_000))
 

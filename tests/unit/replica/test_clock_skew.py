@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from sequencer.protocol.primitives import Instant
 from sequencer.replica.clock_skew import ClockSkewEstimator
-from sequencer.types.primitives import Instant
 
 HOUR_MS = 3_600_000
 

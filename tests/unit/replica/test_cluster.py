@@ -7,18 +7,24 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus import block_tree
-from sequencer.crypto.hashing import ZERO_DIGEST
+from sequencer.ordering.consensus import block_tree
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.vote import Certificate, VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host.peer_messages import Hello, PeerMessage
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
 from sequencer.replica.snapshot_schedule import SnapshotLimits
-from sequencer.types import effects as out
-from sequencer.types.block import Proposal
-from sequencer.types.outcome import Status
-from sequencer.types.parameters import Parameters
-from sequencer.types.peer_messages import Hello, PeerMessage
-from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Certificate, VoteKind
-from tests.support.committee import SigningCommittee, make_genesis
-from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, is_executed, make_bundle
+from tests.support.core.committee import SigningCommittee, make_genesis
+from tests.support.core.replicas import (
+    ReplicaCluster,
+    assert_no_equivocation,
+    assert_prefixes,
+    is_executed,
+    make_bundle,
+)
 
 
 @pytest.mark.parametrize("powers", [(1,), (1, 1), (1, 1, 1), (1, 1, 1, 1), (1,) * 5, (1,) * 7, (3, 2, 1, 1)])

@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.batch import Batch
-from sequencer.types.parameters import Parameters
-from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import VoteKind
-from tests.support.committee import SigningCommittee, make_genesis
-from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, is_executed, make_bundle
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.parameters import Parameters
+from tests.support.core.committee import SigningCommittee, make_genesis
+from tests.support.core.replicas import (
+    ReplicaCluster,
+    assert_no_equivocation,
+    assert_prefixes,
+    is_executed,
+    make_bundle,
+)
 
 
 def run_until_crash(victims: tuple[int, ...], effect_count: int) -> ReplicaCluster:

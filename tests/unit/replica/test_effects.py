@@ -7,16 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.errors import LocalError
-from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.replica import Replica
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.batch import Batch, decode_payload
-from sequencer.types.block import Proposal
-from sequencer.types.commitment import CommitmentVote
-from sequencer.types.item import SignedBundle, check_item
-from sequencer.types.peer_messages import (
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
@@ -28,11 +26,13 @@ from sequencer.types.peer_messages import (
     PeerMessage,
     get_channel,
 )
-from sequencer.types.primitives import Digest
-from sequencer.types.private_keys import PrivateKeys
-from sequencer.types.recovery import RecordKind
-from sequencer.types.vote import Vote, VoteKind
-from tests.support.committee import (
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from tests.support.core.committee import (
     INVALID_SIGNATURE,
     VERIFY,
     SigningCommittee,
@@ -41,7 +41,7 @@ from tests.support.committee import (
     make_signer,
     name_digest,
 )
-from tests.support.replicas import ReplicaCluster, ReplicaStep, make_bundle
+from tests.support.core.replicas import ReplicaCluster, ReplicaStep, make_bundle
 
 GROUP = SigningCommittee()
 GENESIS = make_genesis()

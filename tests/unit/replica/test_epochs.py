@@ -7,21 +7,27 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ethereum.transaction import get_address
 from sequencer.execution.engine import epoch_end
 from sequencer.execution.staking.committees import record_epoch_end
-from sequencer.light.follower import CommitteeFollower
-from sequencer.state.journal import Journal
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.block import BlockHeader, Proposal
-from sequencer.types.committee import Validator
-from sequencer.types.l1 import L1Config, L1Vote
-from sequencer.types.peer_messages import Hello, PeerMessage
-from sequencer.types.private_keys import PrivateKeys
-from sequencer.types.vote import Vote, VoteKind
-from tests.support.committee import PARAMETERS, VERIFY, SigningCommittee, make_genesis, make_signer
-from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, is_executed, make_bundle
+from sequencer.protocol.chain.block import BlockHeader, Proposal
+from sequencer.protocol.chain.l1 import L1Config, L1Vote
+from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import Hello, PeerMessage
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.state.journal import Journal
+from tests.support.core.committee import PARAMETERS, VERIFY, SigningCommittee, make_genesis, make_signer
+from tests.support.core.replicas import (
+    ReplicaCluster,
+    assert_no_equivocation,
+    assert_prefixes,
+    is_executed,
+    make_bundle,
+)
 
 EPOCH_MS = 1_000
 GENESIS = make_genesis(parameters=replace(PARAMETERS, epoch_ms=EPOCH_MS))

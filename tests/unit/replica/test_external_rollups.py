@@ -11,28 +11,28 @@ from random import Random
 
 import pytest
 
-from sequencer.errors import LocalError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.interop.attester import ExecutorIdentity
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY, RecoveredState
+from sequencer.protocol.items.attestation import RootAttestation
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import Decision
+from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica
-from sequencer.sync.servers import make_blocks_response
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.attestation import RootAttestation
-from sequencer.types.bundle import AtLeast
-from sequencer.types.executed import Decision
-from sequencer.types.genesis import Genesis
-from sequencer.types.item import SignedBundle
-from sequencer.types.leaves import ExecutionEntry
-from sequencer.types.outcome import Status
-from sequencer.types.peer_messages import PeerMessage, SyncRequest
-from sequencer.types.primitives import Digest, Height, RollupId
-from sequencer.types.recovery import EMPTY_RECOVERY, RecoveredState
-from tests.support.committee import VERIFY, at
-from tests.support.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_executor_signer, put
-from tests.support.replicas import FakeDisk, ReplicaCluster, get_commitments
+from sequencer.replica.sync.servers import make_blocks_response
+from tests.support.core.committee import VERIFY, at
+from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_executor_signer, put
+from tests.support.core.replicas import FakeDisk, ReplicaCluster, get_commitments
 
 EXECUTOR = 100
 """The cluster index of gamma's first executor."""

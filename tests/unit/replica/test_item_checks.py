@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from sequencer.protocol.chain.batch import Batch, BatchHeader, encode_payload
+from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.replica.item_checks import GossipCheck, ItemChecks
-from sequencer.types.batch import Batch, BatchHeader, encode_payload
-from sequencer.types.outcome import Reason, Rejection
-from tests.support.mempool import make_bundle
+from tests.support.core.mempool import make_bundle
 
 MALFORMED = Rejection(Reason.MALFORMED, "item")
 

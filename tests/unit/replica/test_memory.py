@@ -8,13 +8,14 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus import block_tree, certifier
-from sequencer.errors import SequencerError
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.lanes import state
-from sequencer.mempool import tables
-from sequencer.types import events
-from sequencer.types.peer_messages import (
+from sequencer.ordering.consensus import block_tree
+from sequencer.ordering.lanes import state
+from sequencer.ordering.mempool import tables
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import (
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
@@ -27,10 +28,10 @@ from sequencer.types.peer_messages import (
     SyncRequest,
     SyncResponse,
 )
-from sequencer.types.primitives import Tip
-from sequencer.types.vote import VoteKind
-from tests.support.committee import SigningCommittee, at, make_genesis, name_digest, set_tip
-from tests.support.replicas import ReplicaCluster, make_bundle
+from sequencer.protocol.primitives import Tip
+from sequencer.replica.certification import certifier
+from tests.support.core.committee import SigningCommittee, at, make_genesis, name_digest, set_tip
+from tests.support.core.replicas import ReplicaCluster, make_bundle
 
 GROUP = SigningCommittee()
 SKIPPED = (

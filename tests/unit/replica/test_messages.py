@@ -7,18 +7,18 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.execution.vm.builtin.transfer import make_balance_key
-from sequencer.mempool.ranking import compute_rank
-from sequencer.types import effects as out
-from sequencer.types.assets import sum_assets
-from sequencer.types.bundle import Leg, Operation
-from sequencer.types.genesis import Rollup
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.primitives import Digest
-from tests.support.committee import make_payer
-from tests.support.execution import get_message_id
-from tests.support.executors import ALPHA, EXECUTORS, GAMMA, GENESIS
+from sequencer.ordering.mempool.ranking import compute_rank
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest
+from sequencer.vm.builtin.transfer import make_balance_key
+from tests.support.core.committee import make_payer
+from tests.support.core.execution import get_message_id
+from tests.support.core.executors import ALPHA, EXECUTORS, GAMMA, GENESIS
 from tests.unit.replica.test_external_rollups import EXECUTOR, ExecutorCluster
 
 BALANCE = 1_000

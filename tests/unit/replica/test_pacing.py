@@ -6,14 +6,14 @@ from collections import Counter
 
 import pytest
 
-from sequencer.types import effects as out
-from sequencer.types.batch import Batch
-from sequencer.types.events import Event, ItemsChecked
-from sequencer.types.parameters import Parameters
-from sequencer.types.peer_messages import GetBatches, Have
-from sequencer.types.vote import Vote
-from tests.support.committee import make_genesis
-from tests.support.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.vote import Vote
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host.events import Event, ItemsChecked
+from sequencer.protocol.host.peer_messages import GetBatches, Have
+from sequencer.protocol.parameters import Parameters
+from tests.support.core.committee import make_genesis
+from tests.support.core.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
 
 DEFAULTS = Parameters()
 

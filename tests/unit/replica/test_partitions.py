@@ -6,14 +6,14 @@ from itertools import combinations
 
 import pytest
 
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.items.item import check_items
+from sequencer.protocol.items.outcome import Status
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
-from sequencer.types import effects as out
-from sequencer.types import events
-from sequencer.types.item import check_items
-from sequencer.types.outcome import Status
-from tests.support.committee import VERIFY, at, make_genesis
-from tests.support.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, make_bundle
+from tests.support.core.committee import VERIFY, at, make_genesis
+from tests.support.core.replicas import ReplicaCluster, assert_no_equivocation, assert_prefixes, make_bundle
 
 ALL = tuple(combinations(range(4), 2))
 HALVES = ((0, 2), (0, 3), (1, 2), (1, 3))

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
-from sequencer.lanes.spam import ItemClass
+from sequencer.ordering.lanes.spam import ItemClass
+from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
+from sequencer.protocol.items.item import check_item
 from sequencer.replica.pipeline import classify_items
-from sequencer.types.bundle import Operation
-from sequencer.types.cross_rollup import MessageDelivery
-from sequencer.types.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
-from sequencer.types.item import check_item
-from tests.support.encryption import DecryptingHarness, add_encryption_keys
-from tests.support.execution import ALICE, ALPHA, BETA, BOB, GENESIS, EngineHarness, make_leg, transfer, verify_token
+from tests.support.core.encryption import DecryptingHarness, add_encryption_keys
+from tests.support.core.execution import (
+    ALICE,
+    ALPHA,
+    BETA,
+    BOB,
+    GENESIS,
+    EngineHarness,
+    make_leg,
+    transfer,
+    verify_token,
+)
 
 
 def test_L9_items_are_classified_as_admitted_relayed_duplicate_or_rejected() -> None:

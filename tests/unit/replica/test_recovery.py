@@ -6,18 +6,27 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.crypto.signatures import verify_ed25519
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.batch import encode_payload
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY
+from sequencer.protocol.items.inbox import Deposit, ForcedItem
+from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover
 from sequencer.replica.snapshot_schedule import SnapshotLimits, SnapshotSchedule
-from sequencer.types.batch import encode_payload
-from sequencer.types.block import FinalizedBlock
-from sequencer.types.inbox import Deposit, ForcedItem
-from sequencer.types.outcome import ItemResult, Status
-from sequencer.types.recovery import EMPTY_RECOVERY
-from tests.support.execution import ALPHA, BOB, GENESIS, EngineHarness, make_child, make_leg, transfer, verify_token
-from tests.support.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+from tests.support.core.execution import (
+    ALPHA,
+    BOB,
+    GENESIS,
+    EngineHarness,
+    make_child,
+    make_leg,
+    transfer,
+    verify_token,
+)
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
 from tests.support.store import ChainBuilder, make_batch, make_executed
 
 

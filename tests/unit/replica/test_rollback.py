@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON
-from sequencer.types import effects as out
-from sequencer.types.events import MessageReceived
-from sequencer.types.peer_messages import Hello
-from sequencer.types.recovery import RecordKind, VoteRecord
-from tests.support.committee import PARAMETERS, make_genesis
-from tests.support.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
+from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host.events import MessageReceived
+from sequencer.protocol.host.peer_messages import Hello
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from tests.support.core.committee import PARAMETERS, make_genesis
+from tests.support.core.replicas import FakeDisk, ReplicaCluster, is_executed, make_bundle
 
 RESTORED = 3
 

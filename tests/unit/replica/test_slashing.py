@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.consensus import evidence_pool
-from sequencer.consensus.evidence_pool import MAX_EVIDENCE_PER_KIND, EvidencePool
-from sequencer.errors import UnknownEpochError
 from sequencer.execution.staking.slashing import read_slashings
-from sequencer.types import events
-from sequencer.types.committee import Committee, make_committee
-from sequencer.types.evidence import Equivocation, SignedDigest, find_equivocation
-from sequencer.types.genesis import Genesis
-from sequencer.types.peer_messages import EvidenceMessage
-from sequencer.types.signing import SignatureKind, compute_signing_bytes
-from tests.support.committee import PARAMETERS, VERIFY, make_genesis, make_signer
-from tests.support.replicas import ReplicaCluster
+from sequencer.protocol.chain.evidence import Equivocation, SignedDigest, find_equivocation
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import Committee, make_committee
+from sequencer.protocol.errors import UnknownEpochError
+from sequencer.protocol.host import events
+from sequencer.protocol.host.peer_messages import EvidenceMessage
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+from sequencer.replica.certification import evidence_pool
+from sequencer.replica.certification.evidence_pool import MAX_EVIDENCE_PER_KIND, EvidencePool
+from tests.support.core.committee import PARAMETERS, VERIFY, make_genesis, make_signer
+from tests.support.core.replicas import ReplicaCluster
 
 GENESIS = make_genesis((1,) * 5, replace(PARAMETERS, epoch_ms=1_000))
 OFFENDER = 4

@@ -6,17 +6,23 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ethereum.block import BASE_FEE
-from sequencer.ethereum.transaction import Transaction, sign_transaction
-from sequencer.mempool.mempool import INITIAL_GOSSIP_LIMIT
-from sequencer.mempool.window import INITIAL_LIMIT
-from sequencer.types.effects import CheckItems, PublishItems, RespondToSubmission, StoreExecution, SubmissionStatus
-from sequencer.types.events import ItemsGossiped
-from sequencer.types.evm_bundle import EvmCondition, EvmConditionKind, check_evm_item, encode_evm_item
-from sequencer.types.outcome import Reason
-from tests.support.committee import make_genesis
-from tests.support.evm import ALICE, BOB, CHAIN_A, KEYS, make_evm_genesis
-from tests.support.replicas import ReplicaCluster, make_bundle
+from sequencer.ordering.mempool.mempool import INITIAL_GOSSIP_LIMIT
+from sequencer.ordering.mempool.window import INITIAL_LIMIT
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.host.effects import (
+    CheckItems,
+    PublishItems,
+    RespondToSubmission,
+    StoreExecution,
+    SubmissionStatus,
+)
+from sequencer.protocol.host.events import ItemsGossiped
+from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, check_evm_item, encode_evm_item
+from sequencer.protocol.items.outcome import Reason
+from tests.support.core.committee import make_genesis
+from tests.support.core.evm import ALICE, BOB, CHAIN_A, KEYS, make_evm_genesis
+from tests.support.core.replicas import ReplicaCluster, make_bundle
 
 LINKS = ((0, 1), (0, 2), (0, 3))
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from scripts.state_tests import Json, load_tests, main, run_test
-from sequencer.execution.vm.evm.pyevm.state import TransactionState
+from sequencer.vm.evm.pyevm.state import TransactionState
 from tests.support.tools import SHARED, needs_shared
 
 pytestmark = needs_shared

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.errors import LocalError
+from sequencer.protocol.errors import LocalError
 from sequencer.sdk.abi import decode_result, encode_call, parse_argument, parse_signature
 
 

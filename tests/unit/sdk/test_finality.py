@@ -10,15 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from sequencer.api.stream import BlockMessage, UndecidedItem
-from sequencer.codec import decode, encode
-from sequencer.crypto.signatures import verify_ed25519
-from sequencer.errors import DecodeError, VerificationError
-from sequencer.light import LightClient
-from sequencer.rpc.block_feed import make_block_message
+from sequencer.node.rpc.block_feed import make_block_message
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.light import LightClient
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.types.bundle import AtLeast
-from sequencer.types.genesis import Genesis
-from sequencer.types.outcome import OutcomeLeaf, Status
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer, sign_commitment
 
 GENESIS = make_genesis()

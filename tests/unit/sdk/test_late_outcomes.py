@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.light import LightClient
-from sequencer.node.recent_blocks import BlockRecord
-from sequencer.rpc.block_feed import make_block_message
-from sequencer.sdk.finality import FinalityVerifier
-from sequencer.types.attestation import (
+from sequencer.node.rpc.block_feed import make_block_message
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.items.attestation import (
     ExecutorVote,
     RootAttestation,
     compute_attestation_signing_bytes,
     make_executor_certificate,
 )
-from sequencer.types.bundle import Bundle, Leg, Operation
-from sequencer.types.genesis import GenesisExecutor, Rollup, RollupKind
-from sequencer.types.item import SignedBundle
-from sequencer.types.outcome import Status
-from tests.support.execution import ALPHA, sign_certificate
-from tests.support.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import LightClient
+from sequencer.sdk.finality import FinalityVerifier
+from tests.support.core.execution import ALPHA, sign_certificate
+from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness, write_leg, yes_verdict
 from tests.support.rpc_backend import ALICE, InMemoryBackend, make_genesis, make_transfer
 from tests.unit.sdk.test_finality import call_first_inadmissible, finalize, list_blocks
 

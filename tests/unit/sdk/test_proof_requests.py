@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 
 from sequencer.api.encoding import to_hex
-from sequencer.errors import DecodeError, VerificationError
 from sequencer.execution.proofs import build_state_proof_file
+from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.items.attestation import RootAttestation
+from sequencer.protocol.results.proofs import encode_certificate_file
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Params
-from sequencer.types.attestation import RootAttestation
-from sequencer.types.proofs import encode_certificate_file
-from tests.support.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
-from tests.support.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
-from tests.support.proof_files import MESSAGES, PROOF_FIXTURE, make_message_proof, make_verdict, verify
+from tests.support.core.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
+from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
+from tests.support.core.proof_files import MESSAGES, PROOF_FIXTURE, make_message_proof, make_verdict, verify
 
 
 class FixedProofClient(Client):

@@ -7,11 +7,11 @@ import random
 import pytest
 
 from sequencer.api.stream import MAX_REQUEST_BYTES, ItemRejection, SubmitCode, SubmitResponse
-from sequencer.codec import encode
-from sequencer.errors import DecodeError
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.finality import FinalBlock, FinalTransaction
 from sequencer.sdk.send_queue import Completion, Fate, SendQueue
-from sequencer.types.outcome import Status
 
 ACCEPTED, HELD, RETRY, REJECTED = SubmitCode
 

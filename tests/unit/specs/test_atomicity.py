@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from sequencer.execution.vm.builtin import amm, conditions, context, interpreter, key_value, transfer, withdrawal
-from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.types.outcome import Reason
+from sequencer.protocol.items.outcome import Reason
+from sequencer.vm.builtin import amm, conditions, context, interpreter, key_value, transfer, withdrawal
+from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_document, read_tables, strip_code
 

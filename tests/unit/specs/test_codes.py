@@ -6,8 +6,8 @@ import ast
 import re
 
 from sequencer.api.errors import ErrorCode
-from sequencer.execution.vm.registry import BUILTIN_VMS
-from sequencer.types.outcome import Reason
+from sequencer.protocol.items.outcome import Reason
+from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
 
@@ -37,7 +37,8 @@ def test_reasons_in_objects_match_the_code() -> None:
 
 
 def test_revert_codes_in_atomicity_match_the_code() -> None:
-    raised = {code for path in get_sources("sequencer/execution") for code in find_raised_codes(path.read_text())}
+    paths = [*get_sources("sequencer/execution"), *get_sources("sequencer/vm")]
+    raised = {code for path in paths for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
     documented |= set(re.findall(r"`([A-Z_]+)@", (ROOT / "specs/execution-api.md").read_text()))
     operations, *_ = read_tables(get_section(read_document("specs/staking.md"), "K1 · Stakes elect the committee"))
@@ -46,7 +47,7 @@ def test_revert_codes_in_atomicity_match_the_code() -> None:
 
 
 def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
-    paths = [ROOT / "sequencer/execution" / name for name in ("atomicity/evm_bundles.py", "vm/evm/mailbox.py")]
+    paths = [ROOT / "sequencer" / name for name in ("execution/atomicity/evm_bundles.py", "vm/evm/mailbox.py")]
     raised = {code for path in paths for code in re.findall(r'"([A-Z_]{4,})"', path.read_text())}
     assert read_codes(get_section(read_document("specs/evm.md"), "A32 · Commit and abort")) == raised
 

@@ -28,7 +28,7 @@ def test_links_and_source_paths_in_document_exist(name: str) -> None:
 
 def test_checkers_named_in_the_invariants_exist() -> None:
     named = set(re.findall(r"`(\w+Checker)`", (ROOT / "specs/invariants.md").read_text()))
-    source = "".join(path.read_text() for path in get_sources("sequencer/simulation"))
+    source = "".join(path.read_text() for path in get_sources("sequencer/testing/simulation"))
     assert named
     assert named <= set(re.findall(r"class (\w+)", source))
 

@@ -9,31 +9,18 @@ import json
 import pytest
 from msgspec import structs
 
-from sequencer.crypto.hashing import Tag
-from sequencer.store.encoding import FrameKind
-from sequencer.types import (
-    attestation,
-    batch,
-    block,
-    bundle,
-    commitment,
-    committee,
-    cross_rollup,
-    epoch_change,
-    evidence,
-    inbox,
-    l1,
-    outcome,
-    peer_messages,
-    snapshot,
-    vote,
-)
-from sequencer.types.item import ItemKind
-from sequencer.types.parameters import Parameters
-from sequencer.types.recovery import RecordKind
-from sequencer.types.signing import SignatureKind
-from tests.support.committee import at
-from tests.support.replicas import ReplicaCluster
+from sequencer.node.store.encoding import FrameKind
+from sequencer.protocol import committee
+from sequencer.protocol.chain import batch, block, commitment, epoch_change, evidence, l1, snapshot, vote
+from sequencer.protocol.crypto.hashing import Tag
+from sequencer.protocol.host import peer_messages
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.items import attestation, bundle, cross_rollup, inbox, outcome
+from sequencer.protocol.items.item import ItemKind
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.signing import SignatureKind
+from tests.support.core.committee import at
+from tests.support.core.replicas import ReplicaCluster
 from tests.unit.specs.markdown import get_section, read_document, read_tables, split_sections, strip_code
 
 OBJECTS = {

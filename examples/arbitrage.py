@@ -1,0 +1,202 @@
+"""Buy gold from a pool on one EVM chain and sell it to a pool on another, first without a bundle and then with one.
+
+The trader holds both tokens on both chains, so nothing has to be bridged. She wants to end with as much gold as before
+and more dollars. A rival sells gold on the second chain after she has signed, which makes her sale revert. If she sent
+the two swaps separately, she is left with gold that she did not want. If she sent a bundle, she loses only gas.
+
+Run: `sequencer example arbitrage`, or `python -m examples.arbitrage http://127.0.0.1:8600`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from examples.session import ExampleSession, run_as_script, run_example
+from sequencer.api.contracts import load_contract
+from sequencer.protocol.chain.genesis import EVM_VM
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.evm import Call, EvmClient, Outcome, SignedItem, verify_proof
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+
+TRADER, RIVAL = derive_key(8), derive_key(9)
+"""The private keys of the last two funded accounts. The rival also deploys the contracts."""
+UNIT = 10**18
+POOL_GOLD = 10_000 * UNIT
+LOW_PRICE, HIGH_PRICE = 100, 110
+"""The initial dollars per unit of gold in the two pools."""
+INVENTORY = 100_000 * UNIT
+"""The trader's initial amount of each token on each chain."""
+STAKE = 10_000 * UNIT
+"""The dollars that she spends, which are also the least that she accepts for the gold."""
+RIVAL_SALE = 1_000 * UNIT
+
+
+@dataclass(frozen=True, slots=True)
+class Market:
+    """Two tokens and their pool on one chain."""
+
+    evm: EvmClient
+    rollup: str
+    dollar: bytes
+    gold: bytes
+    pool: bytes
+
+    def make_swap(self, key: bytes, token: bytes, amount: int, minimum: int) -> Call:
+        """Return a call that sells `amount` of `token`, and reverts unless it yields `minimum` of the other."""
+        data = encode_call("swap(address,uint256,uint256,address)", token, amount, minimum, get_address(key))
+        return Call(self.rollup, self.pool, data, key=key)
+
+    async def quote(self, token: bytes, amount: int) -> int:
+        """Return what the pool would pay now for `amount` of `token`."""
+        return int(await self.evm.read(self.rollup, self.pool, "getAmountOut(address,uint256)(uint256)", token, amount))
+
+    async def get_balance(self, token: bytes, owner: bytes) -> int:
+        return int(await self.evm.read(self.rollup, token, "balanceOf(address)(uint256)", owner))
+
+    async def get_price(self) -> float:
+        """Return the pool's dollars per unit of gold."""
+        return await self.get_balance(self.dollar, self.pool) / await self.get_balance(self.gold, self.pool)
+
+
+async def deploy_market(evm: EvmClient, rollup: str, price: int) -> Market:
+    """Deploy new contracts, so that earlier runs do not matter, and fund the pool and the trader."""
+
+    async def deploy(name: str, signature: str, *arguments: object) -> bytes:
+        return await evm.deploy(rollup, load_contract(name).bytecode + encode_call(signature, *arguments), key=RIVAL)
+
+    dollar, gold = [
+        await deploy("Token", "(string,string,address,uint256)", name, name.upper(), get_address(RIVAL), 10**9 * UNIT)
+        for name in ("Dollar", "Gold")
+    ]
+    pool = await deploy("Pool", "(address,address)", dollar, gold)
+    calls = []
+    for token, reserve in ((dollar, price * POOL_GOLD), (gold, POOL_GOLD)):
+        for recipient, amount in ((pool, reserve), (get_address(TRADER), INVENTORY)):
+            calls.append(Call(rollup, token, encode_call("transfer(address,uint256)", recipient, amount), key=RIVAL))
+        approval = encode_call("approve(address,uint256)", pool, 2**256 - 1)
+        calls += [Call(rollup, token, approval, key=key) for key in (TRADER, RIVAL)]
+    await evm.send_bundle(calls)
+    return Market(evm, rollup, dollar, gold, pool)
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """The outcome of each item that the trader sent, and the change in her tokens on both chains combined."""
+
+    outcomes: tuple[Outcome, ...]
+    dollars: int
+    gold: int
+
+    @property
+    def commits(self) -> list[bool]:
+        return [outcome.is_committed for outcome in self.outcomes]
+
+    def to_json(self) -> dict[str, object]:
+        items = [
+            {
+                "id": "0x" + each.item.id.hex(),
+                "outcome": "COMMIT" if each.is_committed else "ABORT",
+                "error": each.error,
+            }
+            for each in self.outcomes
+            if each.item is not None
+        ]
+        return {"items": items, "dollars": str(self.dollars), "gold": str(self.gold)}
+
+
+@dataclass(frozen=True, slots=True)
+class Arbitrage:
+    """The trade between a market in which gold is cheap and one in which it is expensive."""
+
+    session: ExampleSession
+    evm: EvmClient
+    cheap: Market
+    expensive: Market
+
+    async def attempt(self, *, is_bundled: bool, is_contested: bool) -> Attempt:
+        """Sign both swaps at the current prices and send them. If `is_contested`, the rival trades in between."""
+        dollars, gold = await self._get_holdings()
+        amount = await self.cheap.quote(self.cheap.dollar, STAKE)
+        legs = [
+            self.cheap.make_swap(TRADER, self.cheap.dollar, STAKE, amount),
+            self.expensive.make_swap(TRADER, self.expensive.gold, amount, STAKE),
+        ]
+        if is_bundled:
+            items = {"bundle": await self.evm.sign_bundle(legs)}
+        else:
+            names = (f"purchase on {self.cheap.rollup}", f"sale on {self.expensive.rollup}")
+            items = {name: await self.evm.sign_transaction(leg) for name, leg in zip(names, legs, strict=True)}
+        if is_contested:
+            async with self._lower_price():
+                outcomes = [await self._send(name, item) for name, item in items.items()]
+        else:
+            outcomes = [await self._send(name, item) for name, item in items.items()]
+        dollars_after, gold_after = await self._get_holdings()
+        result = Attempt(tuple(outcomes), dollars_after - dollars, gold_after - gold)
+        self.session.log(f"  Her result: {result.dollars / UNIT:+,.2f} dollars and {result.gold / UNIT:+,.2f} gold.")
+        return result
+
+    async def _send(self, name: str, item: SignedItem) -> Outcome:
+        await self.evm.submit(item)
+        outcome = await self.evm.wait(item)
+        # Verification needs only the proof and the genesis, and raises an error if it fails.
+        proof = await self.evm.fetch_proof(item)
+        receipt = verify_proof(proof, self.session.client.light, item.hashes)
+        self.session.log(f"  {name}: {receipt.status.name} {outcome.error or ''}".rstrip())
+        self.session.log(f"    0x{item.id.hex()}, proof of {len(proof):,} bytes verified offline")
+        return outcome
+
+    @asynccontextmanager
+    async def _lower_price(self) -> AsyncIterator[None]:
+        """Let the rival sell gold, and buy it back afterwards so that the next attempt finds the same opportunity."""
+        market = self.expensive
+        proceeds = await market.quote(market.gold, RIVAL_SALE)
+        await self.evm.transact(market.make_swap(RIVAL, market.gold, RIVAL_SALE, proceeds))
+        self.session.log(f"  A rival sells first, and gold falls to {await market.get_price():.2f} on {market.rollup}.")
+        yield
+        await self.evm.transact(market.make_swap(RIVAL, market.dollar, proceeds, 0))
+
+    async def _get_holdings(self) -> tuple[int, int]:
+        markets, trader = (self.cheap, self.expensive), get_address(TRADER)
+        return (
+            sum([await market.get_balance(market.dollar, trader) for market in markets]),
+            sum([await market.get_balance(market.gold, trader) for market in markets]),
+        )
+
+
+async def run(session: ExampleSession) -> dict[str, object]:
+    """Attempt the trade three times, and check the trader's balances after each."""
+    genesis, log = session.client.genesis, session.log
+    rollups = [rollup.name for rollup in genesis.rollups if rollup.vm == EVM_VM]
+    if len(rollups) < 2:
+        raise LocalError("this example needs two embedded EVM rollups; run `sequencer devnet` without --rollups")
+    async with EvmClient(session.client.endpoint.url, genesis) as evm:
+        log(f"Deploying pools in which gold costs {LOW_PRICE} on {rollups[0]} and {HIGH_PRICE} on {rollups[1]}.")
+        cheap = await deploy_market(evm, rollups[0], LOW_PRICE)
+        arbitrage = Arbitrage(session, evm, cheap, await deploy_market(evm, rollups[1], HIGH_PRICE))
+        log("\nThe trader signs a purchase and a sale, and sends them separately.")
+        separate = await arbitrage.attempt(is_bundled=False, is_contested=True)
+        log("\nThe price recovers. She signs the same trade as one bundle.")
+        aborted = await arbitrage.attempt(is_bundled=True, is_contested=True)
+        log("\nThe price recovers again. She sends another bundle, and nobody is faster.")
+        committed = await arbitrage.attempt(is_bundled=True, is_contested=False)
+    passed = separate.commits == [True, False] and separate.dollars == -STAKE and separate.gold > 0
+    passed &= aborted.commits == [False] and aborted.dollars == aborted.gold == 0
+    passed &= committed.commits == [True] and committed.dollars > 0 and committed.gold == 0
+    log(f"\nOnly the separate swaps may leave her with unwanted gold. Check: {'passed' if passed else 'FAILED'}.")
+    attempts = {"separate": separate, "aborted": aborted, "committed": committed}
+    return {"passed": passed} | {name: attempt.to_json() for name, attempt in attempts.items()}
+
+
+def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+    """Run the example and return its exit status."""
+    return run_example(run, url, is_json, executors)
+
+
+if __name__ == "__main__":
+    sys.exit(run_as_script(run))

@@ -1,0 +1,102 @@
+"""Swap on one rollup and receive the proceeds on an external rollup, in one atomic bundle.
+
+Alice sells gold to an AMM pool. The same bundle burns the silver that she receives and mints that amount on an external
+rollup, which is run by its own executors instead of the validators. A second bundle demands more silver than the pool
+can pay, and aborts on both rollups.
+
+Start `sequencer devnet --rollups alpha,beta,delta:transfer:executors=3`, then run `sequencer example external_swap`.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from examples.session import BundleResult, ExampleSession, run_as_script, run_example
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.items.bundle import OutputReference
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk.builder import operation
+from sequencer.sdk.errors import ResponseError
+
+GOLD = 1_000
+SILVER_MINIMUM = 1
+IMPOSSIBLE_MINIMUM = 10**15
+
+
+class SwapBalances(NamedTuple):
+    """Alice's balances on the pool's rollup, and her silver on the payout rollup if an executor is available."""
+
+    gold: int
+    silver: int
+    payout_silver: int | None
+
+
+class Route(NamedTuple):
+    """The names of the rollup with the pool and of the external rollup that pays the silver."""
+
+    pool: str
+    payout: str
+
+
+async def run(session: ExampleSession) -> dict[str, object]:
+    """Send a swap that commits and one that aborts, and check the balances after each."""
+    route = Route(session.find_rollup("swap"), session.find_rollup("mint", RollupKind.EXTERNAL))
+    before = await get_holdings(session, route)
+    session.log(f"Alice sells {GOLD} gold on {route.pool} and receives silver on the external rollup {route.payout}.\n")
+    swapped = await swap(session, route, SILVER_MINIMUM)
+    session.report(swapped)
+    between = await get_holdings(session, route)
+    session.log(describe(route, before, between))
+    session.log(f"\nShe tries again but demands {IMPOSSIBLE_MINIMUM:,} silver, which the pool cannot pay.")
+    aborted = await swap(session, route, IMPOSSIBLE_MINIMUM)
+    session.report(aborted)
+    after = await get_holdings(session, route)
+    session.log(describe(route, between, after))
+    passed = swapped.receipt.status is Status.COMMIT and is_swapped(before, between)
+    passed &= aborted.receipt.status is Status.ABORT and after == between
+    session.log(f"\nAtomicity check: {'passed' if passed else 'FAILED'}.")
+    return {"passed": passed, "rollup": route.payout, "swapped": swapped.outcome, "aborted": aborted.outcome}
+
+
+async def swap(session: ExampleSession, route: Route, minimum: int) -> BundleResult:
+    """Send a bundle that swaps, burns the swap's output, and mints the same amount on the payout rollup."""
+    alice, out = session.alice, OutputReference(0, "out")
+    builder = session.make_builder()
+    builder.add_leg(route.pool, alice, [operation("swap", "gold", "silver", GOLD, minimum)])
+    builder.add_leg(route.pool, alice, [operation("burn", "silver", out)])
+    builder.add_leg(route.payout, alice, [operation("mint", "silver", alice.address, out)])
+    return await session.send(builder)
+
+
+async def get_holdings(session: ExampleSession, route: Route) -> SwapBalances:
+    """Read Alice's balances."""
+    gold, silver = [await session.get_balance(route.pool, asset, session.alice) for asset in ("gold", "silver")]
+    try:
+        return SwapBalances(gold, silver, await session.get_balance(route.payout, "silver", session.alice))
+    except ResponseError:
+        return SwapBalances(gold, silver, None)
+
+
+def is_swapped(before: SwapBalances, after: SwapBalances) -> bool:
+    """Return whether Alice paid the gold and received silver only on the payout rollup."""
+    is_paid = before.payout_silver is None or after.payout_silver is None or after.payout_silver > before.payout_silver
+    return after.gold == before.gold - GOLD and after.silver == before.silver and is_paid
+
+
+def describe(route: Route, before: SwapBalances, after: SwapBalances) -> str:
+    """Format the change in each known balance."""
+    names = (f"gold on {route.pool}", f"silver on {route.pool}", f"silver on {route.payout}")
+    pairs = zip(names, before, after, strict=True)
+    known = [(name, old, new) for name, old, new in pairs if old is not None and new is not None]
+    return "\n".join(f"  {name:<24}{old:>12,} → {new:,}" for name, old, new in known)
+
+
+def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+    """Run the example and return its exit status."""
+    return run_example(run, url, is_json, executors)
+
+
+if __name__ == "__main__":
+    sys.exit(run_as_script(run))

@@ -1,0 +1,143 @@
+"""Send plain and then encrypted swaps through a validator that sandwiches every swap that it can read.
+
+The example starts its own devnet with one Byzantine validator, and uses only that validator's RPC endpoint. The victim
+tolerates 1% of slippage, which the attacker takes from each plain swap. It can read an encrypted swap only after the
+order is final, so its purchase comes too late and its copy of the plaintext is rejected. All amounts come from proofs.
+
+Run: `sequencer example frontrun`, or `python -m examples.frontrun`.
+"""
+
+from __future__ import annotations
+
+import json
+import random
+import sys
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.primitives import Address
+from sequencer.sdk.blocking import SyncClient
+from sequencer.sdk.builder import Account, BundleBuilder, operation
+from sequencer.testing.devnet.api import Devnet
+from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
+from sequencer.vm.builtin.transfer import make_balance_key
+
+ATTACKER = "val3"
+ROLLUP = "beta"
+ASSETS = ("gold", "silver")
+PLAIN_SWAPS = 5
+DEFAULT_ENCRYPTED_SWAPS = 10
+AMOUNTS = range(2_000_000, 3_000_000)
+SLIPPAGE_PERCENT = 1
+ATTACKER_FUNDS = 100_000_000
+"""Of each asset, and in fee units."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """The result of a series of swaps. Gold and silver are worth about the same, so their amounts are added."""
+
+    swaps: int
+    as_quoted: int
+    """The swaps that committed and paid exactly the quoted output."""
+    victim_loss: int
+    """The quoted outputs minus the actual ones."""
+    attacks: int
+    """The pairs of a purchase and a sale that the attacker got into the log."""
+    attacker_gain: int
+    attacker_fees: int
+    """The sequencing fees of the attacks, in fee units."""
+
+
+class Market:
+    """The victim's connection to the attacker's node. Reads are proven at the height of the latest receipt."""
+
+    def __init__(self, client: SyncClient, attacker: Address) -> None:
+        accounts = {entry.name: Account(entry.seed, entry.name) for entry in client.get_dev_accounts()}
+        self._client = client
+        self._victim, self._sponsor, self._attacker = accounts["load0"], accounts["load1"], attacker
+        self._height = 0
+
+    def fund_attacker(self) -> None:
+        self._client.pay(self._sponsor, self._attacker, ATTACKER_FUNDS)
+        self._send(self._sponsor, [operation("transfer", asset, self._attacker, ATTACKER_FUNDS) for asset in ASSETS])
+
+    def trade(self, count: int, encrypt: bool) -> Tally:
+        """Send swaps one after another. They are random, because encryption cannot hide what is easy to guess."""
+        before = self._read_attacker()
+        shortfalls = [self._swap(encrypt) for _ in range(count)]
+        sequences, gain, fees = (new - old for new, old in zip(self._read_attacker(), before, strict=True))
+        return Tally(count, shortfalls.count(0), sum(shortfalls), sequences // 2, gain, -fees)
+
+    def _swap(self, encrypt: bool) -> int:
+        """Return by how much the output fell short of the quote."""
+        (asset_in, asset_out), amount = random.sample(ASSETS, 2), random.choice(AMOUNTS)
+        reserves = [self._read(make_reserve_key(*pair)) for pair in ((asset_in, asset_out), (asset_out, asset_in))]
+        quote = compute_amount_out(reserves[0], reserves[1], amount)
+        balance_key = make_balance_key(asset_out, self._victim.address)
+        expected = self._read(balance_key) + quote
+        min_out = quote * (100 - SLIPPAGE_PERCENT) // 100
+        self._send(self._victim, [operation("swap", asset_in, asset_out, amount, min_out)], encrypt)
+        return expected - self._read(balance_key)
+
+    def _read_attacker(self) -> tuple[int, int, int]:
+        """Return its sequence number, assets and fee balance after everything that is in its lane now."""
+        self._send(self._sponsor, [])
+        sequence = self._prove("sequence", address=self._attacker, channel=0)
+        assets = sum(self._read(make_balance_key(asset, self._attacker)) for asset in ASSETS)
+        return sequence, assets, self._prove("fee_balance", address=self._attacker)
+
+    def _send(self, account: Account, operations: list[Operation], encrypt: bool = False) -> None:
+        builder = BundleBuilder(self._client.genesis).add_leg(ROLLUP, account, operations)
+        self._height = self._client.transact(builder, account, encrypt=encrypt).height
+
+    def _read(self, key: str) -> int:
+        return self._prove("state", rollup=ROLLUP, key=key)
+
+    def _prove(self, kind: str, **parameters: object) -> int:
+        return int(self._client.get_state_proof(kind, height=self._height, **parameters).value or 0)
+
+
+def describe(tally: Tally) -> str:
+    """Return the tally as two lines of the log."""
+    return (
+        f"  {tally.as_quoted} of {tally.swaps} paid exactly the quoted output. The victim lost {tally.victim_loss:,}.\n"
+        f"  {ATTACKER} attacked {tally.attacks} times, gained {tally.attacker_gain:,}"
+        f" and paid {tally.attacker_fees:,} fee units."
+    )
+
+
+def run(devnet: Devnet, swaps: int, log: Callable[[str], object]) -> dict[str, object]:
+    """Send the plain swaps and `swaps` encrypted ones, and return the result."""
+    genesis = Genesis.from_bytes(Path(devnet.ready["genesis"]).read_bytes())
+    attacker = next(each.public_key for each in genesis.validators if each.name == ATTACKER)
+    with SyncClient(devnet.get_url(ATTACKER), genesis) as client:
+        market = Market(client, attacker)
+        market.fund_attacker()
+        log(f"{ATTACKER} sandwiches swaps of gold and silver. The victim accepts {SLIPPAGE_PERCENT}% of slippage.")
+        log(f"\nThe victim sends {PLAIN_SWAPS} plain swaps to {ATTACKER}.")
+        log(describe(plain := market.trade(PLAIN_SWAPS, encrypt=False)))
+        log(f"\nThe victim sends {swaps} encrypted swaps to {ATTACKER}.")
+        log(describe(encrypted := market.trade(swaps, encrypt=True)))
+    passed = plain.attacker_gain > 0 and plain.victim_loss > 0
+    passed &= encrypted.attacks > 0 and encrypted.attacker_gain <= 0 and encrypted.as_quoted == swaps
+    log(f"\nFront-running check: {'passed' if passed else 'FAILED'}.")
+    return {"passed": passed, "plain": asdict(plain), "encrypted": asdict(encrypted)}
+
+
+def main(is_json: bool = False, swaps: int = DEFAULT_ENCRYPTED_SWAPS) -> int:
+    """Run the example and return its exit status."""
+    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    with Devnet(rollups=ROLLUP, byzantine={ATTACKER: "sandwiching_validator"}) as devnet:
+        result = run(devnet, swaps, log)
+    if is_json:
+        print(json.dumps(result))
+    return 0 if result["passed"] else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,268 @@
+"""An agent that keeps an account's holdings near target shares, and can be killed at any moment.
+
+`plan_move` is a pure function from proven state to at most one bundle. `Agent` writes that bundle to its journal before
+it sends it, and plans nothing else until a proof shows that the bundle was included or has expired.
+"""
+
+from __future__ import annotations
+
+import enum
+import fcntl
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from fractions import Fraction
+from itertools import permutations
+from numbers import Rational
+from pathlib import Path
+
+import anyio
+import msgspec
+
+from examples.markets.routing import VALID_HEIGHTS, Holding, Order, Pool, Route, add_fill, fetch_pools, find_route
+from sequencer.node.store.disk import Disk
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.codec import U64_MAX, decode
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import MAX_CHANNEL, Bundle, InRange
+from sequencer.protocol.items.fees import compute_fee
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import Address, Height
+from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import RejectedError
+from sequencer.vm import make_balance_key
+from sequencer.vm.discovery import find_standard_operations
+
+MAX_HOLDINGS = 8
+POLL_SECONDS = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class Policy:
+    """The owner's instructions. A value is an amount multiplied by its asset's price."""
+
+    targets: Mapping[Holding, Fraction]
+    """Each holding's share of the total value. The holdings must be on embedded built-in rollups."""
+    prices: Mapping[str, int]
+    """The value of one unit of each asset that routes may use. Pool prices are not used, as anyone can move them."""
+    tolerance: Fraction
+    """How far a share may be from its target before the agent acts."""
+    max_slippage: Fraction
+    """The fraction of its value that one trade may lose."""
+    loss_budget: int
+    """The value that all trades together may lose."""
+    fee_budget: int
+    """The fee units that all bundles together may cost."""
+    channel: int = MAX_CHANNEL
+    """The account's channel, which nothing else may use."""
+
+    def __post_init__(self) -> None:
+        shares = self.targets.values()
+        if not all(isinstance(share, Rational) for share in shares):
+            raise LocalError("targets: must be exact, such as Fraction(1, 2), and not floats")
+        if not 2 <= len(shares) <= MAX_HOLDINGS or sum(shares) != 1 or min(shares) < 0:
+            raise LocalError(f"targets: must be 2..{MAX_HOLDINGS} non-negative shares that add up to 1")
+        if any(self.prices.get(holding.asset, 0) <= 0 for holding in self.targets):
+            raise LocalError("prices: must have a positive price for every asset in targets")
+        if not 0 <= self.max_slippage < self.tolerance < 1:
+            raise LocalError("tolerance: must be below 1 and above max_slippage, or a trade could trigger the next")
+        if not 0 <= self.channel <= MAX_CHANNEL:
+            raise LocalError(f"channel: must be in 0..{MAX_CHANNEL}, not {self.channel}")
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """An account's state and the pools, all proven at one height."""
+
+    latest_height: Height
+    """That height or a later one, from which a bundle's validity counts."""
+    sequence: int
+    balances: Mapping[Holding, int]
+    pools: Sequence[Pool]
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """An unsigned bundle with upper bounds on its fee and on the value that it loses."""
+
+    bundle: Bundle
+    max_fee: int
+    max_loss: int
+
+
+def compute_surpluses(policy: Policy, balances: Mapping[Holding, int]) -> tuple[dict[Holding, Fraction], Fraction]:
+    """Return the value by which each holding exceeds its target, and the largest difference that is tolerated."""
+    values = {holding: balances[holding] * policy.prices[holding.asset] for holding in policy.targets}
+    total = sum(values.values())
+    return {
+        holding: values[holding] - share * total for holding, share in policy.targets.items()
+    }, policy.tolerance * total
+
+
+def is_balanced(policy: Policy, balances: Mapping[Holding, int]) -> bool:
+    """Return whether every share is within the tolerance."""
+    surpluses, tolerated = compute_surpluses(policy, balances)
+    return all(abs(surplus) <= tolerated for surplus in surpluses.values())
+
+
+def plan_move(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot) -> Move | None:
+    """Return the largest trade that corrects a share outside the tolerance and meets the price limit, if any."""
+    surpluses, tolerated = compute_surpluses(policy, snapshot.balances)
+    candidates = [
+        (min(surpluses[source], -surpluses[target]), source, target)
+        for source, target in permutations(policy.targets, 2)
+        if max(surpluses[source], -surpluses[target]) > tolerated
+    ]
+    for value, source, target in sorted(candidates, reverse=True):
+        amount = value // policy.prices[source.asset]
+        if amount < 1:
+            continue
+        sold, price = amount * policy.prices[source.asset], policy.prices[target.asset]
+        min_out = math.ceil(sold * (1 - policy.max_slippage) / price)
+        route = find_route(Order(source, target, amount), snapshot.pools)
+        if route is not None and route.amount_out >= min_out:
+            bundle = _build(genesis, owner, policy, snapshot, route, min_out)
+            growth = sum(leg.max_growth for leg in bundle.legs)
+            max_fee = compute_fee(bundle, genesis.parameters) + genesis.parameters.fee_per_state_byte * growth
+            return Move(bundle, max_fee, max(sold - min_out * price, 0) if route.hops else 0)
+    return None
+
+
+def _build(genesis: Genesis, owner: Address, policy: Policy, snapshot: Snapshot, route: Route, min_out: int) -> Bundle:
+    # The ranges exclude the state after the move, but have room so that a tiny gift cannot abort the bundle.
+    slack = route.order.amount * policy.prices[route.order.source.asset] // 4
+    guards: dict[str, list[InRange]] = {}
+    for holding in sorted(policy.targets):
+        balance, room = snapshot.balances[holding], slack // policy.prices[holding.asset]
+        guard = InRange(make_balance_key(holding.asset, owner), max(balance - room, 0), min(balance + room, U64_MAX))
+        guards.setdefault(holding.rollup, []).append(guard)
+    builder = BundleBuilder(genesis)
+    for rollup, conditions in guards.items():
+        builder.add_leg(rollup, owner, [], conditions)
+    # With `no_wait`, the block that consumes the sequence number also decides the outcome (A26).
+    return add_fill(builder, owner, route, min_out).build(
+        owner,
+        snapshot.sequence,
+        snapshot.latest_height,
+        channel=policy.channel,
+        valid_until=snapshot.latest_height + VALID_HEIGHTS,
+        no_wait=True,
+    )
+
+
+class Journal(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The agent's durable state. Budgets are charged for the worst case when a bundle is signed."""
+
+    identity: str
+    """The chain id, account and channel."""
+    pending: bytes | None = None
+    """The signed bundle that may still be included."""
+    min_height: Height = 0
+    """A height at which all earlier bundles had been included or had expired."""
+    fees: int = 0
+    losses: int = 0
+
+
+class Progress(enum.Enum):
+    """The result of one step."""
+
+    WAITING = "a bundle or a newer proof is outstanding"
+    BALANCED = "every share is within the tolerance"
+    NO_ROUTE = "no trade meets the price limit"
+    OVER_BUDGET = "the next trade could exceed a budget"
+
+
+class Agent:
+    """Rebalances one account. Create it with `open_agent`."""
+
+    def __init__(self, client: Client, account: Account, policy: Policy, path: Path) -> None:
+        # On an external rollup, a bundle would wait for a verdict and pay fees that the budget does not count.
+        usable = {
+            rollup.name
+            for rollup in client.genesis.rollups
+            if rollup.kind is RollupKind.EMBEDDED and {"burn", "mint"} <= find_standard_operations(rollup)
+        }
+        for holding in policy.targets:
+            if holding.rollup not in usable:
+                raise LocalError(
+                    f"targets: cannot trade {holding}; choose from the rollups {', '.join(sorted(usable))}"
+                )
+        self._client = client
+        self._account = account
+        self._policy = policy
+        self._path = path
+        identity = f"{client.genesis.chain_id.hex()}/{account.address.hex()}/{policy.channel}"
+        try:
+            self.journal = msgspec.json.decode(path.read_bytes(), type=Journal)
+        except FileNotFoundError:
+            self.journal = Journal(identity)
+        except msgspec.DecodeError as error:
+            raise LocalError(f"{path}: is damaged ({error}); restore it, or delete it to reset the budgets") from error
+        if self.journal.identity != identity:
+            raise LocalError(f"{path}: belongs to another network, account or channel; use another file")
+
+    async def run(self) -> Progress:
+        """Step until there is nothing to wait for. After any exception it is safe to open the agent again."""
+        while True:
+            if (progress := await self.step()) is not Progress.WAITING:
+                return progress
+            await anyio.sleep(POLL_SECONDS)
+
+    async def step(self) -> Progress:
+        """Send at most one bundle. A false proof raises `VerificationError` before anything is signed."""
+        client, owner, policy = self._client, self._account.address, self._policy
+        proven = await client.get_state_proof("sequence", address=owner, channel=policy.channel)
+        height, sequence = proven.height, int(proven.value or 0)
+        if self.journal.pending is not None:
+            signed = decode(self.journal.pending, SignedBundle, "pending")
+            if sequence <= signed.bundle.sequence and height < signed.bundle.valid_until:
+                with suppress(RejectedError):  # A rejection is unproven, and a copy may be included anyway.
+                    await client.send(signed)
+                return Progress.WAITING
+            self._save(pending=None, min_height=height)
+
+        balances = {}
+        for holding in policy.targets:
+            key = make_balance_key(holding.asset, owner)
+            state = await client.get_state_proof("state", rollup=holding.rollup, key=key, height=height)
+            if state.resolved_height < self.journal.min_height:
+                return Progress.WAITING
+            balances[holding] = int(state.value or 0)
+        if is_balanced(policy, balances):
+            return Progress.BALANCED
+        pools = await fetch_pools(client, policy.prices, height)
+        # The proofs can take longer than a bundle is valid, and an expired bundle would use up the budgets for nothing.
+        latest = await client.get_state_proof("sequence", address=owner, channel=policy.channel)
+        snapshot = Snapshot(max(height, latest.height), sequence, balances, pools)
+        move = plan_move(client.genesis, owner, policy, snapshot)
+        if move is None:
+            return Progress.NO_ROUTE
+        fees, losses = self.journal.fees + move.max_fee, self.journal.losses + move.max_loss
+        if fees > policy.fee_budget or losses > policy.loss_budget:
+            return Progress.OVER_BUDGET
+        signed = sign_bundle(move.bundle, [self._account])
+        self._save(pending=signed.item_bytes, fees=fees, losses=losses)
+        await client.send(signed)
+        return Progress.WAITING
+
+    def _save(self, **changes: object) -> None:
+        journal = msgspec.structs.replace(self.journal, **changes)
+        Disk().replace(self._path, msgspec.json.encode(journal))
+        self.journal = journal
+
+
+@contextmanager
+def open_agent(client: Client, account: Account, policy: Policy, path: Path) -> Iterator[Agent]:
+    """Lock and load the journal at `path`, or start a new one.
+
+    Raises:
+        LocalError: The journal is in use or invalid, or a target is not on an embedded rollup with assets.
+    """
+    with path.with_name(path.name + ".lock").open("a") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise LocalError(f"{path}: is in use by another agent; stop that one first") from error
+        yield Agent(client, account, policy, path)

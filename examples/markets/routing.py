@@ -1,0 +1,206 @@
+"""Routing of a trade through the pools of several `amm` rollups, or to a solver that quotes a better price.
+
+Either way the trade is one bundle, so it is filled completely or not at all. Amounts are in an asset's smallest unit.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import Argument, Bundle, Operation
+from sequencer.protocol.primitives import Address, Height
+from sequencer.sdk.builder import BundleBuilder, operation
+from sequencer.sdk.client import Client
+from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
+from sequencer.vm.discovery import find_standard_operations
+
+MAX_HOPS = 3
+VALID_HEIGHTS = 40
+"""The validity of a trade, in blocks. Whoever holds the signed bundle can choose when to send it."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Holding:
+    """An asset on a named rollup."""
+
+    rollup: str
+    asset: str
+
+    def __str__(self) -> str:
+        return f"{self.asset} on {self.rollup}"
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The intent to sell exactly `amount` of `source` for as much of `target` as possible."""
+
+    source: Holding
+    target: Holding
+    amount: int
+
+    def __post_init__(self) -> None:
+        if not 1 <= self.amount <= U64_MAX:
+            raise LocalError(f"amount: must be in 1..{U64_MAX}, not {self.amount}")
+        if self.source == self.target:
+            raise LocalError(f"target: must differ from the source, which is {self.source}")
+
+
+@dataclass(frozen=True, slots=True)
+class Pool:
+    """A constant-product pool with its two assets and their reserves."""
+
+    rollup: str
+    assets: tuple[str, str]
+    reserves: tuple[int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Hop:
+    """One swap of a route, with its predicted output."""
+
+    rollup: str
+    asset_in: str
+    asset_out: str
+    amount_out: int
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The swaps that fill an order. There are none if the order only moves an asset to another rollup."""
+
+    order: Order
+    hops: tuple[Hop, ...]
+
+    @property
+    def amount_out(self) -> int:
+        """The output if no reserve changes before the bundle executes."""
+        return self.hops[-1].amount_out if self.hops else self.order.amount
+
+
+@dataclass(frozen=True, slots=True)
+class Quote:
+    """A solver's offer to fill an order from its own funds. It is not binding until the solver signs the bundle."""
+
+    order: Order
+    solver: Address
+    amount_out: int
+
+
+async def fetch_pools(client: Client, assets: Iterable[str], height: Height) -> list[Pool]:
+    """Return the pools between `assets` on all embedded rollups, with reserves that are proven at a recent `height`.
+
+    Raises:
+        VerificationError: The node returned an invalid proof.
+    """
+
+    async def fetch_reserve(rollup: str, asset: str, other: str) -> int:
+        proven = await client.get_state_proof("state", rollup=rollup, key=make_reserve_key(asset, other), height=height)
+        return proven.value if isinstance(proven.value, int) else 0
+
+    pairs = list(combinations(sorted(set(assets)), 2))
+    pools = []
+    for rollup in client.genesis.rollups:
+        if rollup.kind is RollupKind.EMBEDDED and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
+            for first, second in pairs:
+                if reserve := await fetch_reserve(rollup.name, first, second):
+                    reserves = (reserve, await fetch_reserve(rollup.name, second, first))
+                    pools.append(Pool(rollup.name, (first, second), reserves))
+    return pools
+
+
+def find_route(order: Order, pools: Iterable[Pool]) -> Route | None:
+    """Return the route with the largest output, and among those the shortest, or None if there is no route.
+
+    A route passes the whole amount through at most `MAX_HOPS` distinct pools. Sequencing fees are not considered.
+    """
+    by_asset: defaultdict[str, list[Pool]] = defaultdict(list)
+    for pool in pools:
+        if all(pool.reserves):
+            for asset in pool.assets:
+                by_asset[asset].append(pool)
+
+    def extend(hops: tuple[Hop, ...], asset: str, amount: int) -> Iterator[Route]:
+        if asset == order.target.asset:
+            yield Route(order, hops)
+        if len(hops) == MAX_HOPS:
+            return
+        for pool in by_asset[asset]:
+            if any(hop.rollup == pool.rollup and {hop.asset_in, hop.asset_out} == set(pool.assets) for hop in hops):
+                continue
+            side = pool.assets.index(asset)
+            other = pool.assets[1 - side]
+            if out := compute_amount_out(pool.reserves[side], pool.reserves[1 - side], amount):
+                yield from extend((*hops, Hop(pool.rollup, asset, other, out)), other, out)
+
+    routes = extend((), order.source.asset, order.amount)
+    return max(routes, key=lambda route: (route.amount_out, -len(route.hops)), default=None)
+
+
+def find_best_fill(order: Order, pools: Iterable[Pool], quotes: Sequence[Quote] = ()) -> Route | Quote | None:
+    """Return the route or the quote for this order that pays most. A route wins a tie, because it cannot decline."""
+    route = find_route(order, pools)
+    fills: list[Route | Quote] = [] if route is None else [route]
+    fills += [quote for quote in quotes if quote.order == order]
+    return max(fills, key=lambda fill: fill.amount_out, default=None)
+
+
+def build_fill(
+    genesis: Genesis,
+    trader: Address,
+    fill: Route | Quote,
+    min_out: int,
+    sequence: int,
+    height: Height,
+    channel: int = 0,
+) -> Bundle:
+    """Return the unsigned bundle of a trade that expires `VALID_HEIGHTS` after the current `height`.
+
+    It aborts rather than wait for another bundle (A26), which could make it execute long after it has expired. Raises
+    like `add_fill`.
+    """
+    builder = add_fill(BundleBuilder(genesis), trader, fill, min_out)
+    # It is valid from height 0, because a solver's node may be behind the trader's.
+    return builder.build(trader, sequence, 0, channel=channel, valid_until=height + VALID_HEIGHTS, no_wait=True)
+
+
+def add_fill(builder: BundleBuilder, trader: Address, fill: Route | Quote, min_out: int) -> BundleBuilder:
+    """Append the legs of a trade. The bundle aborts unless the trader receives at least `min_out`.
+
+    Use this to combine a route with other legs. A solver accepts only the bundle of `build_fill`.
+
+    Raises:
+        LocalError: `min_out` is zero or more than the fill pays, or a quote names the trader as its solver.
+    """
+    if not 1 <= min_out <= fill.amount_out:
+        raise LocalError(f"min_out: must be in 1..{fill.amount_out}, which is what the fill pays, not {min_out}")
+    source, target = fill.order.source, fill.order.target
+    if isinstance(fill, Quote):
+        if fill.solver == trader:  # The bundle would commit without a second signature, and trade nothing.
+            raise LocalError("solver: is the trader's own address; ignore this quote")
+        builder.add_leg(source.rollup, trader, [operation("transfer", source.asset, fill.solver, fill.order.amount)])
+        payout = operation("transfer", target.asset, trader, fill.amount_out)
+        return builder.add_leg(target.rollup, fill.solver, [payout])
+
+    held = source
+    amount: Argument = fill.order.amount
+
+    def move_to(rollup: str) -> list[Operation]:
+        """Burn the funds where they are, and return the mint with which the next leg must start (A20)."""
+        if rollup == held.rollup:
+            return []
+        builder.add_leg(held.rollup, trader, [operation("burn", held.asset, amount)])
+        return [operation("mint", held.asset, trader, amount)]
+
+    for number, hop in enumerate(fill.hops, 1):
+        swap = operation("swap", hop.asset_in, hop.asset_out, amount, min_out if number == len(fill.hops) else 1)
+        builder.add_leg(hop.rollup, trader, [*move_to(hop.rollup), swap])
+        held, amount = Holding(hop.rollup, hop.asset_out), builder.get_output("out")
+    if mint := move_to(target.rollup):
+        builder.add_leg(target.rollup, trader, mint)
+    return builder

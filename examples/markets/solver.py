@@ -1,0 +1,128 @@
+"""A solver, which fills orders from its own funds at fixed rates and signs each bundle after the trader."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+
+from examples.markets.routing import VALID_HEIGHTS, Holding, Order, Quote
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import Address, Digest, Height
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
+
+MAX_TRACKED_FILLS = 4_096
+MAX_LAG_HEIGHTS = 10
+"""How far the solver's node may be behind the node from which the trader took the height."""
+
+
+class DeclinedError(LocalError):
+    """The solver refuses to sign a bundle."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Payout:
+    holding: Holding
+    amount: int
+    last_height: Height
+    """The last height at which the payout counts towards the limit."""
+
+
+class Solver:
+    """Quotes and signs fills. It does no I/O, and `examples.markets.solver_server` lets traders reach it."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        account: Account,
+        rates: Mapping[tuple[Holding, Holding], Fraction],
+        limits: Mapping[Holding, int],
+        window: int = 1_000,
+    ) -> None:
+        """Create a solver.
+
+        Args:
+            genesis: The network on which it trades.
+            account: The owner of its funds.
+            rates: For each (source, target), the units of the target that it pays for one unit of the source.
+            limits: The most that it pays out of each holding in any `window` blocks. Every bundle that it signs
+                counts unless it is released. The count is kept in memory.
+            window: A number of blocks.
+        """
+        self.rates = rates
+        self._genesis = genesis
+        self._account = account
+        self._limits = limits
+        self._window = window
+        self._payouts: dict[Digest, _Payout] = {}
+
+    def quote(self, order: Order, height: Height) -> Quote | None:
+        """Return an offer at the current `height`, or None if the pair has no rate or the limit is reached."""
+        self._payouts = {key: each for key, each in self._payouts.items() if each.last_height >= height}
+        amount = int(order.amount * self.rates.get((order.source, order.target), Fraction(0)))
+        used = sum(each.amount for each in self._payouts.values() if each.holding == order.target)
+        if 0 < amount <= self._limits.get(order.target, 0) - used and len(self._payouts) < MAX_TRACKED_FILLS:
+            return Quote(order, self._account.address, amount)
+        return None
+
+    def sign(self, bundle: Bundle, signature: bytes, height: Height) -> SignedBundle:
+        """Check a bundle from `build_fill`, and add the last signature to the trader's.
+
+        The solver should send the result itself, because whoever holds it can wait for the price to move.
+
+        Raises:
+            DeclinedError: The bundle is not a timely fill at the current rate and within the limit.
+        """
+        solver, trader = self._account.address, bundle.payer
+        if bundle.chain_id != self._genesis.chain_id:
+            raise DeclinedError("chain_id: is that of another network")
+        # Any further leg would let the trader make the fill conditional, or hold it up on an external rollup.
+        if [leg.signer for leg in bundle.legs] != [trader, solver] or trader == solver:
+            raise DeclinedError(
+                "legs: must be the trader's payment and the solver's payout, and the trader is the payer"
+            )
+        # A trader who can delay the outcome can watch the price first, and then make the bundle abort.
+        if bundle.deps or not bundle.no_wait:
+            raise DeclinedError("no_wait: must be set, and the bundle must have no dependencies; use build_fill")
+        if bundle.decide_within > DEFAULT_DECIDE_WITHIN:
+            raise DeclinedError(f"decide_within: must be at most {DEFAULT_DECIDE_WITHIN}")
+        if bundle.valid_from > height:
+            raise DeclinedError(f"valid_from: must be at most {height}; use build_fill")
+        last = height + VALID_HEIGHTS + MAX_LAG_HEIGHTS
+        if not height < bundle.valid_until <= last:
+            raise DeclinedError(f"valid_until: must be in {height + 1}..{last}; build a new bundle")
+        if not verify_ed25519(trader, bundle.signing_bytes, signature):
+            raise DeclinedError("signature: is not the trader's signature of this bundle")
+        if not self.is_counted(bundle.id):
+            source, paid = self._read_transfer(bundle.legs[0], solver)
+            target, payout = self._read_transfer(bundle.legs[1], trader)
+            quote = None if source == target else self.quote(Order(source, target, paid), height)
+            if quote is None or payout > quote.amount_out:
+                raise DeclinedError(f"legs: {paid} {source} does not buy {payout} {target} now; ask for a new quote")
+            self._payouts[bundle.id] = _Payout(target, payout, bundle.valid_until + self._window)
+        return SignedBundle(bundle, (signature, self._account.sign(bundle)))
+
+    def is_counted(self, bundle_id: Digest) -> bool:
+        """Return whether the solver has signed this bundle and counts its payout towards the limit."""
+        return bundle_id in self._payouts
+
+    def release(self, bundle_id: Digest) -> None:
+        """Stop counting a bundle that has aborted, or whose signed form nobody else has seen."""
+        self._payouts.pop(bundle_id, None)
+
+    def _read_transfer(self, leg: Leg, recipient: Address) -> tuple[Holding, int]:
+        names = {rollup.id: rollup.name for rollup in self._genesis.rollups}
+        match leg.operations:
+            case (Operation("transfer", (str(asset), bytes(to), int(amount))),) if (
+                to == recipient
+                and 1 <= amount <= U64_MAX
+                and leg.rollup in names
+                and not (leg.conditions or leg.entries)
+            ):
+                return Holding(names[leg.rollup], asset), amount
+        raise DeclinedError(f"legs: expected a leg that only transfers a constant amount to {recipient.hex()}")

@@ -1,0 +1,169 @@
+"""Shared setup and helpers for the examples.
+
+An example is an async function that takes an `ExampleSession`, logs its steps and returns a JSON object. The object's
+`passed` field is true if the network behaved as expected.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+import trio
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results import StateResponse
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.light import VerifiedReceipt
+from sequencer.protocol.primitives import Height
+from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.transport import Endpoint
+from sequencer.vm import make_balance_key
+from sequencer.vm.discovery import find_standard_operations
+
+ACCOUNT_NAMES = ("alice", "bob")
+DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"
+"""Options for a devnet that supports every example with built-in VMs."""
+DEFAULT_URL = "http://127.0.0.1:8600"
+MAX_WAIT_SECONDS = 30.0
+POLL_SECONDS = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class BundleResult:
+    """The verified receipt of a bundle."""
+
+    receipt: VerifiedReceipt
+    failures: tuple[str, ...]
+    """The node's unverified description of each failed condition or operation."""
+
+    @property
+    def outcome(self) -> str:
+        """COMMIT, or ABORT with its reason."""
+        return f"{self.receipt.status.name} {self.receipt.reason}".rstrip()
+
+
+@dataclass(slots=True)
+class ExampleSession:
+    """A connection to a devnet, with the keys of its accounts. Alice pays all fees."""
+
+    client: Client
+    accounts: Mapping[str, Account]
+    log: Callable[[str], object]
+    executors: Mapping[str, str] = field(default_factory=dict)
+    """Maps an external rollup to the URL of one of its executors, because validators do not have its state."""
+    height: Height = 0
+    """The height of the latest receipt. Reads wait for this height, so that they see earlier writes."""
+
+    @property
+    def alice(self) -> Account:
+        return self.accounts["alice"]
+
+    @property
+    def bob(self) -> Account:
+        return self.accounts["bob"]
+
+    def make_builder(self) -> BundleBuilder:
+        return BundleBuilder(self.client.genesis)
+
+    def find_rollup(self, operation: str, kind: RollupKind | None = None, exclude: Collection[str] = ()) -> str:
+        """Return a rollup that supports the operation, preferring embedded ones, or raise `LocalError`."""
+        for rollup in sorted(self.client.genesis.rollups, key=lambda rollup: rollup.kind is RollupKind.EXTERNAL):
+            is_wanted = kind in (None, rollup.kind) and rollup.name not in exclude
+            if is_wanted and operation in find_standard_operations(rollup):
+                return rollup.name
+        needed = (
+            f"{'another' if exclude else 'one'} {kind.value + ' ' if kind else ''}rollup that supports {operation!r}"
+        )
+        raise LocalError(f"this example needs {needed}; run: sequencer devnet {DEVNET_OPTIONS}")
+
+    async def get_amount(self, rollup: str, key: str) -> int:
+        """Return the amount under a key, or 0 if the key is absent."""
+        return int(await self.get_value(rollup, key) or 0)
+
+    async def get_value(self, rollup: str, key: str) -> str | None:
+        """Return the JSON form of a key's value, from a node that has reached `self.height`.
+
+        Raises:
+            ResponseError: The node does not execute the rollup, and no executor is known.
+            trio.TooSlowError: The node did not catch up in time.
+        """
+        with trio.fail_after(MAX_WAIT_SECONDS):
+            while True:
+                state = await self._read(methods.StateParams(rollup, key))
+                if state.height >= self.height:
+                    return state.value
+                await trio.sleep(POLL_SECONDS)
+
+    async def _read(self, params: methods.StateParams) -> StateResponse:
+        try:
+            return await self.client.request(methods.GET_STATE, params)
+        except ResponseError as error:
+            if error.code != ErrorCode.NOT_EXECUTED or params.rollup not in self.executors:
+                raise
+        async with Endpoint(self.executors[params.rollup]) as executor:
+            return await executor.request(methods.GET_STATE, params)
+
+    async def get_balance(self, rollup: str, asset: str, account: Account) -> int:
+        return await self.get_amount(rollup, make_balance_key(asset, account.address))
+
+    async def send(self, builder: BundleBuilder, signers: Sequence[Account] = ()) -> BundleResult:
+        """Build the bundle with Alice as payer, sign it for her and `signers`, and wait until it is final."""
+        account = await self.client.get_account(self.alice.address)
+        bundle = builder.build(self.alice, account.sequences[0], account.height)
+        receipt = await self.client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
+        details = await self.client.get_receipt(receipt.bundle_id)
+        failures = [f"{leg.rollup}: expected {leg.expected}, actual {leg.actual}" for leg in details.failures]
+        self.height = receipt.height
+        return BundleResult(receipt, tuple(failures))
+
+    async def wait_until(self, condition: Callable[[], Awaitable[bool]]) -> None:
+        """Poll until the condition holds, or raise `trio.TooSlowError`."""
+        with trio.fail_after(MAX_WAIT_SECONDS):
+            while True:
+                if await condition():
+                    return
+                await trio.sleep(POLL_SECONDS)
+
+    def report(self, sent: BundleResult) -> None:
+        """Log a bundle's outcome and the certificate that proves it."""
+        receipt = sent.receipt
+        self.log(f"  {receipt.bundle_id.hex()[:16]}…: {sent.outcome} at height {receipt.height}")
+        signers = len(receipt.signers)
+        self.log(
+            f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}"
+        )
+        for failure in sent.failures:
+            self.log(f"  {failure}")
+
+
+Example: TypeAlias = Callable[[ExampleSession], Awaitable[Mapping[str, object]]]
+
+
+def run_example(example: Example, url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+    """Run an example and return its exit status. With `is_json`, print only the result object."""
+    result = trio.run(_run, example, url, is_json, executors or {})
+    if is_json:
+        print(json.dumps(result))
+    return 0 if result["passed"] else 1
+
+
+def run_as_script(example: Example) -> int:
+    """Run an example against the URL in the first command-line argument."""
+    return run_example(example, sys.argv[1] if len(sys.argv) > 1 else DEFAULT_URL)
+
+
+async def _run(example: Example, url: str, is_json: bool, executors: Mapping[str, str]) -> Mapping[str, object]:
+    async with Client(url) as client:
+        await client.fetch_genesis()
+        accounts = {entry.name: Account(entry.seed, entry.name) for entry in await client.get_dev_accounts()}
+        if not set(ACCOUNT_NAMES) <= accounts.keys():
+            raise LocalError("the examples need the accounts alice and bob; start a network with `sequencer devnet`")
+        return await example(ExampleSession(client, accounts, (lambda line: None) if is_json else print, executors))

@@ -1,0 +1,41 @@
+"""The Solidity contracts in `src`, and their compiled artifacts. `scripts/build_contracts.py` rebuilds those."""
+
+from __future__ import annotations
+
+import json
+from functools import cache
+from importlib.resources import files
+from typing import Any, NamedTuple
+
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.hashing import keccak
+
+CREATE2_DEPLOYER = bytes.fromhex("4e59b44847b379578588920ca78fbf26c0b4956c")
+CREATE2_DEPLOYER_CODE = bytes.fromhex(
+    "7f" + "ff" * 31 + "e03601600081602082378035828234f58015156039578182fd5b8082525050506014600cf3"
+)
+"""The deterministic deployment proxy, whose calldata is a salt and initcode. Foundry expects exactly this code."""
+
+
+class Contract(NamedTuple):
+    """A compiled contract."""
+
+    abi: list[dict[str, Any]]
+    bytecode: bytes
+    """The initcode, to which a deployment appends the constructor's arguments."""
+    deployed_bytecode: bytes
+    """The runtime code, with zeros in place of immutable variables."""
+
+
+@cache
+def load_contract(name: str) -> Contract:
+    """Return `Mailbox`, `Token`, `BridgedToken`, `Pool`, `Margin`, `Settlement` or `Withdrawals`."""
+    artifact = json.loads((files(__name__) / "artifacts" / f"{name}.json").read_text())
+    return Contract(artifact["abi"], *(bytes.fromhex(artifact[key][2:]) for key in ("bytecode", "deployedBytecode")))
+
+
+def compute_create2_address(salt: bytes, initcode: bytes) -> bytes:
+    """Return the address at which `CREATE2_DEPLOYER` creates a contract (EIP-1014)."""
+    if len(salt) != 32:
+        raise LocalError(f"salt: expected 32 bytes, got {len(salt)}")
+    return keccak(b"\xff" + CREATE2_DEPLOYER + salt + keccak(initcode))[-20:]

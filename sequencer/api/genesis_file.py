@@ -1,0 +1,33 @@
+"""Read the file that holds a network's genesis."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
+from sequencer.protocol.errors import DecodeError, LocalError
+
+
+class GenesisFileError(LocalError):
+    """A file does not hold a valid genesis."""
+
+    reason = "invalid_genesis"
+
+
+def read_genesis(path: Path) -> Genesis:
+    """Read a genesis in its canonical encoding.
+
+    Raises:
+        GenesisFileError: The file is too large or is not a valid genesis.
+        OSError: The file cannot be read.
+    """
+    with path.open("rb") as file:
+        data = file.read(MAX_GENESIS_BYTES + 1)  # The decoder rejects the extra byte.
+    try:
+        return Genesis.from_bytes(data)
+    except DecodeError as error:
+        raise GenesisFileError(
+            f"{path} is not a valid genesis ({error}); if another version of sequencer created it, "
+            "run that version or create a new network in an empty directory",
+            check="genesis.format",
+        ) from None

@@ -1,0 +1,139 @@
+"""Read and write Ed25519 and secp256k1 private keys as PKCS#8 PEM files, optionally encrypted with a passphrase.
+
+Nodes, the devnet and the CLI store all node, executor and account keys this way. The format is the one that
+`openssl genpkey` writes. In memory, a key is its 32-byte seed or scalar. `cryptography` is imported on first use, so
+that commands without keys start quickly.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+import sys
+from pathlib import Path
+from typing import Literal, TypeAlias
+
+from sequencer.protocol.errors import LocalError
+
+KeyType: TypeAlias = Literal["Ed25519", "secp256k1"]
+
+PASSPHRASE_VARIABLE = "SEQUENCER_PASSPHRASE"
+MAX_PASSPHRASE_BYTES = 1_023
+"""The longest passphrase that OpenSSL accepts."""
+SCRYPT_COST = 1 << 14
+"""N in scrypt. With r = 8 and p = 5, it is OWASP's setting with the most memory that OpenSSL accepts in a key file."""
+_MAX_FILE_BYTES = 64 << 10
+
+
+class KeyFileError(LocalError):
+    """A key or passphrase is unusable. `reason` is a machine-readable code."""
+
+    def __init__(self, source: Path | str, problem: str, reason: str) -> None:
+        super().__init__(f"{source}: {problem}")
+        self.source = source
+        self.reason = reason
+
+
+def read_passphrase(path: Path | None) -> bytes | None:
+    """Return the first line of the file at `path` or, without a path, the value of `SEQUENCER_PASSPHRASE` if it is set.
+
+    Raises:
+        KeyFileError: The file is unreadable, or the passphrase is empty or too long. An empty passphrase is an error
+            so that a mistake in a script cannot silently disable encryption.
+    """
+    if path is None:
+        passphrase = os.environb.get(PASSPHRASE_VARIABLE.encode())
+    else:
+        passphrase = _read_secret(path).partition(b"\n")[0].removesuffix(b"\r")
+    if passphrase is not None and not 1 <= len(passphrase) <= MAX_PASSPHRASE_BYTES:
+        problem = f"the passphrase must be 1 to {MAX_PASSPHRASE_BYTES} bytes long"
+        raise KeyFileError(path or PASSPHRASE_VARIABLE, problem, "invalid_passphrase")
+    return passphrase
+
+
+def write_key(path: Path, seed: bytes, passphrase: bytes | None = None, key_type: KeyType = "Ed25519") -> None:
+    """Write a key file that only its owner can read, and encrypt it if a passphrase is given."""
+    pem = _encode(seed, key_type, passphrase)
+    path.touch(mode=0o600)
+    path.chmod(0o600)  # An existing file may have wider permissions.
+    with path.open("wb") as file:
+        file.write(pem)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
+    from cryptography.hazmat.primitives.asymmetric.ec import SECP256K1, derive_private_key
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    key = (
+        Ed25519PrivateKey.from_private_bytes(seed)
+        if key_type == "Ed25519"
+        else derive_private_key(int.from_bytes(seed), SECP256K1())
+    )
+    if passphrase is None:
+        return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return _encrypt(key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()), passphrase)
+
+
+def _encrypt(der: bytes, passphrase: bytes) -> bytes:
+    """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
+    from Crypto.IO import PEM, PKCS8
+    from Crypto.Util.asn1 import DerObjectId
+
+    algorithm, private_key, curve = PKCS8.unwrap(der)
+    encrypted = PKCS8.wrap(
+        private_key,
+        algorithm,
+        passphrase,
+        "scryptAndAES256-CBC",
+        {"iteration_count": SCRYPT_COST, "block_size": 8, "parallelization": 5, "salt_size": 16},
+        DerObjectId().decode(curve) if curve else None,
+    )
+    return f"{PEM.encode(encrypted, 'ENCRYPTED PRIVATE KEY')}\n".encode()
+
+
+def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "Ed25519") -> bytes:
+    """Return the seed in a key file. The passphrase is ignored if the file is not encrypted.
+
+    Prints a warning to standard error if other users can access the file.
+
+    Raises:
+        KeyFileError: The file is unreadable or holds no key of this type, or the passphrase is missing or wrong.
+    """
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    pem = _read_secret(path)
+    if re.fullmatch(rb"[0-9a-fA-F]{64}", pem.strip()):
+        raise KeyFileError(path, "hex key files are no longer supported; use a PKCS#8 PEM file", "old_key_format")
+    is_encrypted = b"-----BEGIN ENCRYPTED PRIVATE KEY-----" in pem
+    if is_encrypted and not passphrase:
+        problem = f"the key is encrypted; pass --passphrase-file FILE or set {PASSPHRASE_VARIABLE}"
+        raise KeyFileError(path, problem, "passphrase_required")
+    try:
+        key = load_pem_private_key(pem, passphrase if is_encrypted else None)
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        if is_encrypted:
+            raise KeyFileError(path, "the passphrase is wrong, or the file is corrupt", "wrong_passphrase") from None
+        key = None
+    if key_type == "Ed25519" and isinstance(key, Ed25519PrivateKey):
+        return key.private_bytes_raw()
+    if isinstance(key, EllipticCurvePrivateKey) and key.curve.name == key_type:
+        return key.private_numbers().private_value.to_bytes(32)
+    raise KeyFileError(path, f"expected a private key of the type {key_type} in PKCS#8 PEM format", "invalid_key")
+
+
+def _read_secret(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            mode, data = os.fstat(file.fileno()).st_mode, file.read(_MAX_FILE_BYTES)
+    except OSError as error:
+        raise KeyFileError(path, f"cannot read the file: {error.strerror}", "unreadable") from None
+    if stat.S_ISREG(mode) and mode & (stat.S_IRWXG | stat.S_IRWXO):
+        print(f"warning: other users can access {path}; restrict it with `chmod 600`", file=sys.stderr, flush=True)
+    return data

@@ -1,0 +1,206 @@
+"""The schema of `config.toml`, a node's only settings file.
+
+Each nested dataclass is a TOML table, and each attribute docstring becomes the comment on its setting. `config_file`
+derives parsing, validation and the generated file from these definitions. A section checks further constraints in
+`__post_init__` by raising `ValueError("setting: problem")`.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import Annotated, Literal, TypeAlias
+
+from msgspec import Meta
+
+from p2p.addresses import HostPort, is_peer_id
+from p2p.limits import PeerLimits
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.light.trust import TrustedEpoch
+
+Role: TypeAlias = Literal["validator", "executor", "full node"]
+DurabilityName: TypeAlias = Literal["fsync", "os"]
+
+BEHAVIOURS = ("false-attestations",)
+"""Byzantine behaviours that a devnet executor can be given."""
+MAX_SEEDS = 128
+ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
+
+
+@dataclass(frozen=True, slots=True)
+class P2pConfig:
+    """The `[p2p]` table."""
+
+    listen: HostPort = ANY_LOOPBACK_PORT
+    """The local address to bind. A validator binds PORT for votes, PORT+1 for data and PORT+2 for public peers.
+    "0.0.0.0:PORT" selects all IPv4 interfaces, and "[::]:PORT" all IPv4 and IPv6 interfaces. Port 0 picks free ports.
+    """
+    advertise: HostPort | None = field(default=None, metadata={"role": "validator"})
+    """The address at which others reach this validator. The node never binds it. It appears in `seq_validators`, and
+    `sequencer stake set-keys` registers it on the chain.
+    """
+    gossip: bool = True
+    """Whether the node publishes and receives transactions by gossip."""
+    allowed_peer_ids: tuple[str, ...] = ()
+    """Peers, typically executors, that are exempt from the connection limits and are served first."""
+    peers: dict[str, HostPort] = field(default_factory=dict)
+    """The genesis validators to dial, as NAME = "HOST:PORT". Host names are resolved at each dial. A validator lists
+    the first port of the others, and also accepts connections from those that it does not list. A full node or executor
+    lists the public port (the first port + 2) of the validators that it follows. Validators that join later register
+    their addresses on the chain.
+    """
+    seeds: dict[str, HostPort] = field(default_factory=dict)
+    """Further nodes to follow, as PEER_ID = "HOST:PORT" of their public host. A new node needs one if the genesis
+    validators have all left. An entry for a validator overrides the address that it has registered.
+    """
+    limits: PeerLimits = field(default_factory=PeerLimits)
+    """Limits on peers that are neither validators nor allowed peers. An IPv6 /64 counts as one address."""
+
+    def __post_init__(self) -> None:
+        for peer_id in self.allowed_peer_ids:
+            if not is_peer_id(peer_id):
+                raise ValueError(f"allowed_peer_ids: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+        if len(self.seeds) > MAX_SEEDS:
+            raise ValueError(f"seeds: expected at most {MAX_SEEDS} entries")
+        for peer_id, address in self.seeds.items():
+            if not is_peer_id(peer_id):
+                raise ValueError(f"seeds: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+            try:
+                address.check(1, is_dialed=True)
+            except ValueError as error:
+                raise ValueError(f"seeds.{peer_id}: {error}") from None
+
+
+@dataclass(frozen=True, slots=True)
+class SyncConfig:
+    """The `[sync]` table (E13)."""
+
+    trust: str = ""
+    """A recent "EPOCH:0xDIGEST", as `sequencer light` prints it. A new node needs it to install a snapshot once the
+    genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
+    """
+
+    def __post_init__(self) -> None:
+        try:
+            self.get_trust()
+        except LocalError as error:
+            raise ValueError(f"trust: {error}") from None
+
+    def get_trust(self) -> TrustedEpoch | None:
+        return TrustedEpoch.parse(self.trust) if self.trust else None
+
+
+@dataclass(frozen=True, slots=True)
+class HealthConfig:
+    """The `[health]` table."""
+
+    max_lag_seconds: Annotated[float, Meta(ge=1, le=3600)] = 10.0
+    """How long a new block, its execution or its certificate may be overdue before the node is unhealthy."""
+
+
+@dataclass(frozen=True, slots=True)
+class StorageConfig:
+    """The `[storage]` table (D2, L7)."""
+
+    durability: DurabilityName = "fsync"
+    """With "fsync", the node survives a power loss. With "os", it skips syncs and survives only a process crash."""
+    retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = DEFAULT_RETAIN_HEIGHTS
+    """The number of recent blocks to keep, with their receipts. An idle network adds about two blocks per second."""
+    retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
+    """The size of the stored blocks above which the oldest are pruned, even within `retain_heights`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatorConfig:
+    """The `[validator]` table."""
+
+    lane: bool = True
+    """Whether the validator batches transactions itself. Otherwise it gossips them to the other validators."""
+    record_wire: bool = False
+    """Whether to record the signatures received from validators in wire.jsonl, for later audits."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutionConfig:
+    """The `[executor]` table (A9)."""
+
+    rollup: str = ""
+    """The external rollup that this node executes and attests to."""
+    behaviour: str = ""
+    """On a devnet, "false-attestations" makes the executor Byzantine."""
+    adapter_url: str = ""
+    """For a rollup of the VM "anvil", the URL of an adapter that serves the execution API. Nobody else may be able to
+    reach it. If this is empty, the node runs anvil from PATH itself.
+    """
+
+    def __post_init__(self) -> None:
+        if self.behaviour not in ("", *BEHAVIOURS):
+            raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
+        if self.adapter_url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.adapter_url):
+            raise ValueError('adapter_url: expected an empty string or a URL such as "http://127.0.0.1:8551"')
+
+
+@dataclass(frozen=True, slots=True)
+class L1ReaderConfig:
+    """The `[l1]` table (B4)."""
+
+    url: str = ""
+    """The Ethereum JSON-RPC endpoint from which a validator reads deposits and forced items, if the genesis names an
+    L1. The validator trusts it, so each operator should run their own. Other nodes need none.
+    """
+    poll_seconds: Annotated[float, Meta(ge=0.05, le=600)] = 1.0
+    """The interval at which the node asks for the latest finalized block."""
+
+    def __post_init__(self) -> None:
+        if self.url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.url):
+            raise ValueError('url: expected an empty string or a URL such as "http://127.0.0.1:8545"')
+
+
+@dataclass(frozen=True, slots=True)
+class LogConfig:
+    """The `[log]` table."""
+
+    level: Literal["debug", "info", "warning", "error"] = "info"
+    """The lowest level to log. "debug" adds one line per transaction."""
+
+
+@dataclass(frozen=True, slots=True)
+class DevnetFaultsConfig:
+    """The `[devnet]` table."""
+
+    mutant: str = ""
+    """The name of a deliberate bug from the simulator's catalogue of mutants, which the node applies to itself."""
+    behaviours: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
+    """Byzantine behaviours, such as "equivocating_leader", in the order in which they are applied."""
+    accomplices: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
+    """The names of the other Byzantine validators."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeConfig:
+    """The contents of `config.toml`."""
+
+    name: Annotated[str, Meta(min_length=1, max_length=64)]
+    """The node's name. A validator has this name in the genesis, or registers it with its keys."""
+    p2p: P2pConfig = field(default_factory=P2pConfig)
+    """Connections to other nodes."""
+    rpc: RpcConfig = field(default_factory=RpcConfig)
+    """The HTTP server for JSON-RPC, streams, /health and /metrics."""
+    sync: SyncConfig = field(default_factory=SyncConfig)
+    """The starting point for catching up."""
+    health: HealthConfig = field(default_factory=HealthConfig)
+    """The health check, GET /health."""
+    storage: StorageConfig = field(default_factory=StorageConfig)
+    """Durability and retention."""
+    validator: ValidatorConfig = field(default_factory=ValidatorConfig, metadata={"role": "validator"})
+    """Settings that only a validator accepts."""
+    executor: ExecutionConfig = field(default_factory=ExecutionConfig, metadata={"role": "executor"})
+    """Settings that only an executor accepts."""
+    l1: L1ReaderConfig = field(default_factory=L1ReaderConfig)
+    """The connection to the L1, on which the network settles."""
+    log: LogConfig = field(default_factory=LogConfig)
+    """The event log, events.jsonl."""
+    devnet: DevnetFaultsConfig = field(default_factory=DevnetFaultsConfig)
+    """Deliberate faults, which `sequencer devnet` sets. A node of any other network refuses them."""

@@ -1,0 +1,219 @@
+"""Parse, generate and edit `config.toml` according to the schema in `config`.
+
+A setting is identified by its dotted path, such as `p2p.listen`. Every error names that path.
+"""
+
+from __future__ import annotations
+
+import ast
+import difflib
+import inspect
+import re
+import textwrap
+import tomllib
+from collections.abc import Iterator, Mapping
+from dataclasses import MISSING, dataclass, fields, is_dataclass, replace
+from functools import cache
+from itertools import pairwise
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+
+import msgspec
+import tomlkit
+
+from p2p.addresses import HostPort
+from sequencer.node.home.config import NodeConfig, Role
+from sequencer.protocol.errors import LocalError
+
+CONFIG_FILE = "config.toml"
+_HEADER = "The node reads this file when it starts. Check it with `sequencer config check --home DIR`."
+_Section = TypeVar("_Section")
+
+
+class ConfigError(LocalError):
+    """A setting is missing, unknown or invalid. `field` is its path, or the line number for a syntax error."""
+
+    def __init__(self, field: str, problem: str, reason: str = "invalid_config") -> None:
+        super().__init__(f"{CONFIG_FILE}: {field if field.isprintable() else repr(field)}: {problem}")
+        self.field = field
+        self.reason = reason
+
+
+@dataclass(frozen=True, slots=True)
+class _Setting:
+    kind: Any
+    role: Role | None
+    is_required: bool
+
+    @property
+    def is_section(self) -> bool:
+        return is_dataclass(self.kind) and self.kind is not HostPort
+
+    @property
+    def is_table(self) -> bool:
+        return self.is_section or get_origin(self.kind) is dict
+
+
+@cache
+def _get_settings(section: Any) -> dict[str, _Setting]:
+    hints = get_type_hints(section, include_extras=True)
+    return {
+        field.name: _Setting(
+            hints[field.name], field.metadata.get("role"), field.default is MISSING and field.default_factory is MISSING
+        )
+        for field in fields(section)
+    }
+
+
+def _walk(section: Any = NodeConfig, prefix: str = "") -> Iterator[tuple[str, _Setting]]:
+    for name, setting in _get_settings(section).items():
+        yield prefix + name, setting
+        if setting.is_section:
+            yield from _walk(setting.kind, f"{prefix}{name}.")
+
+
+def parse_config(data: bytes, role: Role) -> NodeConfig:
+    """Parse the file of a node with the given role, or raise `ConfigError`."""
+    config: NodeConfig = _parse_section(NodeConfig, _parse_toml(data), "", role)
+    return config
+
+
+def _parse_toml(data: bytes) -> dict[str, object]:
+    try:
+        text = data.decode("utf-8-sig")
+        return tomllib.loads(text)
+    except UnicodeDecodeError as error:
+        number = data.count(b"\n", 0, error.start) + 1
+        raise ConfigError(f"line {number}", "invalid encoding; save the file as UTF-8") from None
+    except tomllib.TOMLDecodeError as error:
+        position = re.search(r"at line (\d+), column \d+\)$", str(error))
+        number = int(position[1]) if position else text.rstrip().count("\n") + 1
+        line = text.split("\n")[number - 1].strip()
+        raise ConfigError(f"line {number}", f"invalid TOML in {line[:80]!r}: {error}") from None
+    except (ValueError, RecursionError):
+        raise ConfigError("syntax", "a number is too long or a value is nested too deeply") from None
+
+
+def _parse_section(section: Any, table: Mapping[str, object], prefix: str, role: Role) -> Any:
+    settings, values = _get_settings(section), {}
+    for name, value in table.items():
+        if name not in settings:
+            raise ConfigError(prefix + name, f"unknown setting; {_suggest(name, prefix, list(settings))}")
+        if settings[name].role not in (None, role):
+            problem = f"applies only to {settings[name].role}s, but the keys in this home give it the role {role!r}"
+            raise ConfigError(prefix + name, problem)
+        values[name] = _parse_setting(settings[name], value, prefix + name, role)
+    for name, setting in settings.items():
+        if setting.is_required and name not in values:
+            raise ConfigError(prefix + name, "this setting is required")
+    try:
+        return section(**values)
+    except ValueError as error:
+        name, _, problem = str(error).partition(": ")
+        raise ConfigError(prefix + name, problem) from None
+
+
+def _suggest(name: str, prefix: str, siblings: list[str]) -> str:
+    """Find the intended setting, which may be misspelled or in another table."""
+    paths = {path.rpartition(".")[2]: path for path, _ in _walk()} | {each: prefix + each for each in siblings}
+    matches = difflib.get_close_matches(name.lower(), paths, n=1)
+    return f"did you mean {paths[matches[0]]}?" if matches else f"expected one of {', '.join(siblings)}"
+
+
+def _parse_setting(setting: _Setting, value: object, path: str, role: Role) -> object:
+    if not setting.is_table:
+        return _parse_value(setting.kind, value, path)
+    if not isinstance(value, dict):
+        raise ConfigError(path, f"expected a table, which starts with the line [{path}]")
+    if setting.is_section:
+        return _parse_section(setting.kind, value, f"{path}.", role)
+    return {name: _parse_value(get_args(setting.kind)[1], entry, f"{path}.{name}") for name, entry in value.items()}
+
+
+def _parse_value(kind: Any, value: object, path: str) -> object:
+    if isinstance(value, int | float) and not -(2**63) <= value < 2**63:
+        raise ConfigError(path, "a number must be finite and fit in 64 bits")
+    if get_origin(kind) is Literal and value not in get_args(kind):
+        raise ConfigError(path, f"expected one of {', '.join(map(_format_value, get_args(kind)))}")
+    try:
+        if kind in (HostPort, HostPort | None):
+            return HostPort.parse(msgspec.convert(value, str))
+        return msgspec.convert(value, kind)
+    except (ValueError, msgspec.ValidationError) as error:
+        raise ConfigError(path, str(error).replace("Expected", "expected")) from None
+
+
+def render_config(config: NodeConfig, role: Role | None = None) -> str:
+    """Return the commented file with every setting that applies to `role`, or to any role if it is None."""
+    return "\n".join([*_format_comment(_HEADER), *_render_section(config, "", role), ""])
+
+
+def _render_section(section: Any, prefix: str, role: Role | None) -> Iterator[str]:
+    settings, docstrings = _get_settings(section.__class__), _get_docstrings(section.__class__)
+    # In TOML, a table's own values must precede its subtables.
+    for name, setting in sorted(settings.items(), key=lambda entry: entry[1].is_table):
+        if role is not None and setting.role not in (None, role):
+            continue
+        value = getattr(section, name)
+        yield ""
+        yield from _format_comment(f"{docstrings.get(name, '')} {_describe_values(setting.kind)}")
+        if not setting.is_table:
+            yield f"# {name} =" if value is None else f"{name} = {_format_value(value)}"
+            continue
+        yield f"[{prefix}{name}]"
+        if setting.is_section:
+            yield from _render_section(value, f"{prefix}{name}.", role)
+        else:
+            yield from (f"{tomlkit.key(key).as_string()} = {_format_value(entry)}" for key, entry in value.items())
+
+
+@cache
+def _get_docstrings(section: Any) -> dict[str, str]:
+    """Read attribute docstrings from the source, because Python does not keep them."""
+    return {
+        ast.unparse(statement.target): ast.literal_eval(following.value)
+        for statement, following in pairwise(ast.iter_child_nodes(ast.parse(inspect.getsource(section)).body[0]))
+        if isinstance(statement, ast.AnnAssign) and isinstance(following, ast.Expr)
+    }
+
+
+def _describe_values(kind: Any) -> str:
+    if get_origin(kind) is Literal:
+        return f"One of {', '.join(map(_format_value, get_args(kind)))}."
+    if get_origin(kind) is Annotated and (bounds := get_args(kind)[1]).ge is not None:
+        return f"At least {bounds.ge}." if bounds.le is None else f"From {bounds.ge} to {bounds.le}."
+    return ""
+
+
+def _format_comment(text: str) -> list[str]:
+    return [f"# {line}" for line in textwrap.wrap(" ".join(text.split()), 100)]
+
+
+def _format_value(value: Any) -> str:
+    return tomlkit.item(str(value) if isinstance(value, HostPort) else value).as_string()
+
+
+def edit_config(data: bytes, path: str, text: str) -> bytes:
+    """Set one value in a file and preserve its comments. `text` is a TOML value or an unquoted string."""
+    _parse_toml(data)
+    document = tomlkit.parse(data.decode("utf-8-sig"))
+    table: Any = document
+    *parents, name = path.split(".")
+    for parent in parents:
+        table = table.setdefault(parent, {})
+        if not isinstance(table, dict):
+            raise ConfigError(path, f"{parent} is not a table")
+    try:
+        table[name] = tomllib.loads(f"value = {text}")["value"]
+    except (ValueError, RecursionError):
+        table[name] = text
+    return document.as_string().encode(errors="surrogateescape")
+
+
+def override(section: _Section, changes: Mapping[str, object]) -> _Section:
+    """Return a copy with the settings at the given paths replaced. A value of None leaves its setting unchanged."""
+    for path, value in changes.items():
+        if value is not None:
+            name, _, rest = path.partition(".")
+            changed = override(getattr(section, name), {rest: value}) if rest else value
+            section = replace(section, **{name: changed})  # type: ignore[type-var]  # Every section is a dataclass.
+    return section

@@ -1,0 +1,346 @@
+"""Create and read a node's home directory, which holds its settings, keys and genesis.
+
+    config.toml           `NodeConfig`, read at startup
+    genesis.bin           the canonical encoding of the genesis
+    chain_id              the network that the keys and data belong to, which exposes a replaced genesis
+    keys/consensus.pem    signs proposals, votes and batches (validators only)
+    keys/l1.pem           signs checkpoints for the L1 contract (validators only)
+    keys/encryption.pem   the key to which clients encrypt (validators only)
+    keys/1/, keys/2/      later sets of those three keys, added by `sequencer stake set-keys`
+    keys/p2p-votes.pem    identifies the libp2p host for votes (validators only)
+    keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
+    keys/p2p-open.pem     identifies the public libp2p host
+    keys/executor.pem     signs attestations (executors only)
+    accounts.json         development accounts, whose keys are public (devnets only)
+
+`sequencer init` and `sequencer devnet` create homes. A running node adds its store and logs to the same directory.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A lane is one validator's hash
+chain of batches.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from p2p.addresses import HostPort, compute_peer_id
+from p2p.errors import ConfigurationError
+from sequencer.api.genesis_file import read_genesis
+from sequencer.api.keys import read_key, write_key
+from sequencer.api.results import DevAccount
+from sequencer.node.home.config import NodeConfig, Role
+from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
+from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
+from sequencer.node.store.disk import Disk
+from sequencer.node.store.node_store import initialize_store
+from sequencer.protocol.chain.genesis import ANVIL_VM, Genesis
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import LocalError
+
+CHAIN_ID_FILE = "chain_id"
+GENESIS_FILE = "genesis.bin"
+ACCOUNTS_FILE = "accounts.json"
+KEY_DIRECTORY = "keys"
+KEY_FILES = {
+    "votes": "p2p-votes.pem",
+    "data": "p2p-data.pem",
+    "open": "p2p-open.pem",
+    "executor": "executor.pem",
+}
+"""The file name for each seed in `NodeKeys`."""
+VALIDATOR_HOSTS = ("votes", "data", "open")
+"""A validator's libp2p hosts, in the order of their consecutive ports."""
+MAX_FILE_BYTES = 32 << 20
+MAX_PATH_BYTES = 480
+"""SQLite cannot open a database whose resolved path, including the journal's suffix, exceeds 512 bytes."""
+
+
+class HomeError(LocalError):
+    """A directory cannot serve as a home. `reason` is a machine-readable code."""
+
+    def __init__(self, path: Path, problem: str, reason: str) -> None:
+        super().__init__(f"{path}: {problem}")
+        self.reason = reason
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class NodeKeys:
+    """A node's private keys as 32-byte seeds. `votes`, `data` and `open` identify its libp2p hosts."""
+
+    key_sets: tuple[KeySet, ...]
+    """A validator's signing keys, oldest first."""
+    votes: bytes | None
+    data: bytes | None
+    open: bytes
+    executor: bytes | None = None
+
+    @property
+    def is_validator(self) -> bool:
+        """Whether the node can serve in a committee. It may be a candidate or have left."""
+        return bool(self.key_sets)
+
+
+@dataclass(frozen=True, slots=True)
+class Home:
+    """The contents of a home directory."""
+
+    path: Path
+    config: NodeConfig
+    keys: NodeKeys
+    genesis: Genesis
+    accounts: tuple[DevAccount, ...] | None
+    """Development accounts, or None outside a devnet."""
+    passphrase: bytes | None = field(default=None, repr=False)
+    """Decrypts the key sets that are added while the node runs."""
+
+
+def write_home(
+    path: Path,
+    config: NodeConfig,
+    keys: NodeKeys,
+    genesis: Genesis,
+    accounts: Sequence[DevAccount] | None = None,
+    *,
+    passphrase: bytes | None = None,
+) -> None:
+    """Create a home that only the current user can access. A passphrase encrypts its key files.
+
+    Raises:
+        LocalError: The settings are invalid, or `path` already contains a home.
+    """
+    role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
+    text = render_config(config, role).encode(errors="surrogateescape")
+    _parse_config(text, role, genesis, is_devnet=accounts is not None)
+    _check_path_length(path)
+    if (path / CONFIG_FILE).exists() or (path / KEY_DIRECTORY).exists():
+        raise LocalError(f"{path} is already a node home; choose another directory")
+    (path / KEY_DIRECTORY).mkdir(mode=0o700, parents=True, exist_ok=True)
+    path.chmod(0o700)
+    for key in KEY_FILES:
+        if (seed := getattr(keys, key)) is not None:
+            write_key(get_key_path(path, key), seed, passphrase)
+    for number, key_set in enumerate(keys.key_sets):
+        (add_key_set if number else write_key_set)(path / KEY_DIRECTORY, key_set, passphrase)
+    Disk().sync_directory(path / KEY_DIRECTORY)
+    Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
+    Disk().replace(path / CHAIN_ID_FILE, f"0x{genesis.chain_id.hex()}\n".encode())
+    if accounts is not None:
+        _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
+    if keys.is_validator:
+        # Creating the vote log now lets the node distinguish a lost log from a first start (D1).
+        initialize_store(path, genesis.header.digest, Disk())
+    Disk().replace(path / CONFIG_FILE, text)  # Written last, because its presence marks the home as complete.
+
+
+def write_config(home: Path, config: NodeConfig) -> None:
+    """Validate the settings and atomically regenerate `config.toml`."""
+    _replace_config(home, render_config(config, get_role(home)).encode())
+
+
+def change_setting(
+    home: Path, setting: str, value: str, check: Callable[[NodeConfig], None] = lambda config: None
+) -> None:
+    """Atomically change one setting in `config.toml`, unless it is invalid (`ConfigError`) or `check` raises."""
+    text = edit_config(_read_config_file(home), setting, value)
+    check(_load_config(home, text)[0])
+    _replace_config(home, text)
+
+
+def _replace_config(home: Path, text: bytes) -> None:
+    _load_config(home, text)
+    path = (home / CONFIG_FILE).resolve()
+    previous = path.stat()
+    Disk().replace(path, text)
+    path.chmod(previous.st_mode)
+    if os.geteuid() == 0:  # The node's user must still be able to read a file that root has changed.
+        os.chown(path, previous.st_uid, previous.st_gid)
+
+
+def read_home(path: Path, passphrase: bytes | None = None) -> Home:
+    """Read a home, decrypting its keys with `passphrase` if necessary.
+
+    Raises:
+        KeyFileError: A key is unusable.
+        LocalError: Another file is missing or invalid.
+    """
+    config, genesis = read_config(path)
+    return Home(path, config, _read_keys(path, passphrase), genesis, _read_accounts(path / ACCOUNTS_FILE), passphrase)
+
+
+def get_role(home: Path) -> Role:
+    """Return the role that a home's key files give it, or raise `HomeError` if it has no keys."""
+    if not (home / KEY_DIRECTORY).is_dir():
+        raise HomeError(home / KEY_DIRECTORY, "the directory is missing; restore the node's keys", "no_keys")
+    if list_key_sets(home / KEY_DIRECTORY) or get_key_path(home, "votes").exists():
+        return "validator"
+    return "executor" if get_key_path(home, "executor").exists() else "full node"
+
+
+def check_storage(home: Path) -> None:
+    """Raise `HomeError` if a node could not keep its data in this home."""
+    _check_path_length(home)
+    read_only = (CONFIG_FILE, GENESIS_FILE, CHAIN_ID_FILE, ACCOUNTS_FILE, KEY_DIRECTORY, "lost+found")
+    for path in (home, *(entry for entry in home.iterdir() if entry.name not in read_only and entry.is_dir())):
+        if not os.access(path, os.W_OK):
+            raise HomeError(path, "the directory is read-only; check its owner, mode and mount options", "read_only")
+
+
+def _check_path_length(home: Path) -> None:
+    if len(os.fsencode(os.path.realpath(home))) > MAX_PATH_BYTES:
+        raise HomeError(home, f"the absolute path exceeds {MAX_PATH_BYTES} bytes; use a shorter one", "path_too_long")
+
+
+def get_key_path(home: Path, role: str) -> Path:
+    """Return the path of the key file for a field of `NodeKeys`."""
+    return home / KEY_DIRECTORY / KEY_FILES[role]
+
+
+def make_gateway_signer(keys: NodeKeys) -> Ed25519Signer:
+    """Derive the key with which an executor pays for its users' Ethereum transactions (A39)."""
+    assert keys.executor is not None
+    return Ed25519Signer(hashlib.sha256(b"sequencer gateway\0" + keys.executor).digest())
+
+
+def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
+    """Return the peer id of each of the node's libp2p hosts, by role."""
+    hosts = {"votes": keys.votes, "data": keys.data, "open": keys.open}
+    return {role: compute_peer_id(seed) for role, seed in hosts.items() if seed is not None}
+
+
+def get_p2p_addresses(home: Home) -> dict[str, HostPort]:
+    """Return the listen address of each of the node's libp2p hosts, by role."""
+    listen = home.config.p2p.listen
+    return get_validator_hosts(listen) if home.keys.is_validator else {"open": listen}
+
+
+def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
+    """Return the addresses of a validator's hosts, by role. If the first port is 0, all are."""
+    ports = [first.port + offset if first.port else 0 for offset in range(len(VALIDATOR_HOSTS))]
+    return {role: HostPort(first.host, port) for role, port in zip(VALIDATOR_HOSTS, ports, strict=True)}
+
+
+def read_config(home: Path) -> tuple[NodeConfig, Genesis]:
+    """Read a home's settings and genesis, and check them against each other.
+
+    Raises:
+        ConfigError: A setting is missing, unknown or invalid.
+        LocalError: A file is unreadable, the home is of another version, or the genesis is of another network.
+    """
+    return _load_config(home, _read_config_file(home))
+
+
+def _read_config_file(home: Path) -> bytes:
+    if (home / "node.json").exists():
+        problem = f"node.json belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
+        raise HomeError(home, f"{problem} with `sequencer init` or `sequencer devnet`", "old_home")
+    if not (home / CONFIG_FILE).exists():
+        inner = min((path.parent for path in home.glob(f"*/{CONFIG_FILE}")), default=None)
+        remedy = "create one with `sequencer init`" if inner is None else f"choose a home inside it, such as {inner}"
+        raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; {remedy}", "no_home")
+    return _read(home / CONFIG_FILE)
+
+
+def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
+    with _reading(home / GENESIS_FILE):
+        genesis = read_genesis(home / GENESIS_FILE)
+    found, expected = f"0x{genesis.chain_id.hex()}", _read(home / CHAIN_ID_FILE).decode(errors="replace").strip()
+    if found != expected:
+        problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
+        raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")
+    return _parse_config(text, get_role(home), genesis, is_devnet=(home / ACCOUNTS_FILE).exists()), genesis
+
+
+def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool) -> NodeConfig:
+    config = parse_config(text, role)
+    _check_names(config, role, [validator.name for validator in genesis.validators])
+    _check_addresses(config, len(VALIDATOR_HOSTS) if role == "validator" else 1)
+    external = [rollup.name for rollup in genesis.rollups if rollup.executors]
+    if role == "executor" and config.executor.rollup not in external:
+        raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
+    if config.executor.adapter_url and genesis.get_rollup_by_name(config.executor.rollup).vm != ANVIL_VM:
+        raise ConfigError("executor.adapter_url", f"only a rollup of the VM {ANVIL_VM} has an adapter; remove it")
+    faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}
+    for setting, value in {"executor.behaviour": config.executor.behaviour, **faults}.items():
+        if value and not is_devnet:
+            raise ConfigError(setting, "this setting is for devnets only; remove it")
+    return config
+
+
+def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> None:
+    if role != "validator" and config.name in validators:
+        problem = f"only validators use the names in the genesis ({', '.join(validators)})"
+        raise ConfigError("name", f"{problem}; got {config.name!r} for the role {role!r}")
+    others = [name for name in validators if name != config.name]
+    for name in config.p2p.peers:
+        if name not in others:
+            raise ConfigError(
+                f"p2p.peers.{name}", f"expected another genesis validator's name ({', '.join(others) or 'none'})"
+            )
+    if not set(config.devnet.accomplices) <= set(others):
+        raise ConfigError("devnet.accomplices", f"expected other validators' names ({', '.join(others) or 'none'})")
+    if config.name not in validators and not (config.p2p.peers or config.p2p.seeds):
+        raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT", or a seed peer')
+
+
+def _check_addresses(config: NodeConfig, port_count: int) -> None:
+    p2p, rpc = config.p2p.listen, config.rpc.listen
+    peers = {f"p2p.peers.{name}": address for name, address in config.p2p.peers.items()}
+    for setting, address in {"p2p.listen": p2p, "p2p.advertise": config.p2p.advertise, **peers}.items():
+        try:
+            if address is not None:
+                address.check(port_count, is_dialed=setting != "p2p.listen")
+        except ConfigurationError as error:
+            raise ConfigError(setting, str(error)) from None
+    is_same_interface = p2p.host == rpc.host or p2p.is_wildcard or rpc.is_wildcard
+    if is_same_interface and 0 < p2p.port <= rpc.port < p2p.port + port_count:
+        raise ConfigError("rpc.listen", f"p2p.listen already uses port {rpc.port}; choose another")
+
+
+def _write_json(path: Path, value: object) -> None:
+    Disk().replace(path, json.dumps(value, indent=1).encode() + b"\n")
+
+
+def _read(path: Path) -> bytes:
+    with _reading(path):
+        return path.read_bytes()
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[None]:
+    """Refuse a file that could block or exhaust the reader, and report a failed read as `LocalError`."""
+    try:
+        status = path.stat()
+        if not stat.S_ISREG(status.st_mode):
+            raise LocalError(f"{path} is not a regular file")
+        if status.st_size > MAX_FILE_BYTES:
+            raise LocalError(f"{path} is larger than {MAX_FILE_BYTES} bytes")
+        yield
+    except OSError as error:
+        raise LocalError(f"{path} cannot be read: {error.strerror}") from None
+
+
+def _read_keys(home: Path, passphrase: bytes | None) -> NodeKeys:
+    is_validator = get_role(home) == "validator"
+    directories = (list_key_sets(home / KEY_DIRECTORY) or [home / KEY_DIRECTORY]) if is_validator else []
+    key_sets = tuple(read_key_set(directory, passphrase) for directory in directories)
+    required = VALIDATOR_HOSTS if is_validator else ("open",)
+    paths = {role: get_key_path(home, role) for role in KEY_FILES}
+    seeds = {role: read_key(path, passphrase) for role, path in paths.items() if role in required or path.exists()}
+    return NodeKeys(key_sets, seeds.get("votes"), seeds.get("data"), seeds["open"], seeds.get("executor"))
+
+
+def _read_accounts(path: Path) -> tuple[DevAccount, ...] | None:
+    if not path.exists():
+        return None
+    try:
+        entries = [(entry["name"], bytes.fromhex(entry["seed"])) for entry in json.loads(_read(path))]
+        return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in entries)
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise LocalError(f"{path} is not a valid list of accounts: {error}") from None

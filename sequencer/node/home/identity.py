@@ -1,0 +1,87 @@
+"""Check the keys in a node's home against the genesis, and derive the configuration of its network hosts.
+
+A validator has a consensus key. An executor has an executor key, with which it attests to one external rollup. A full
+node has neither. `run_node` calls these functions at startup, so a mismatched key is reported before a port is opened.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from p2p.network import LocalHost, NetworkConfig
+from sequencer.api.keys import KeyFileError
+from sequencer.node.home.home import KEY_DIRECTORY, Home, compute_peer_ids, get_key_path, get_p2p_addresses
+from sequencer.node.home.peer_directory import PeerDirectory, get_peer_ids
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.replica.attestation.attester import ExecutorIdentity
+
+
+def check_validator_keys(home: Home) -> None:
+    """Raise `KeyFileError` if a home has some, but not all, of the keys of a genesis validator.
+
+    A home with none of them belongs to a candidate. One with several key sets may have rotated its signing keys.
+    """
+    own_ids, key_sets = compute_peer_ids(home.keys), home.keys.key_sets
+    for validator in home.genesis.committee.validators:
+        has_key = any(keys.public_key == validator.public_key for keys in key_sets)
+        peer_ids = get_peer_ids(validator)
+        if not has_key and set(own_ids.values()).isdisjoint(peer_ids.values()):
+            continue
+        path = home.path / KEY_DIRECTORY / "consensus.pem"
+        if has_key and validator.name != home.config.name:
+            problem = f"the key is that of {validator.name}, not of {home.config.name}, the `name` in config.toml"
+            raise KeyFileError(path, problem, "key_mismatch")
+        for role, peer_id in peer_ids.items():
+            if own_ids.get(role) != peer_id:
+                raise _key_error(home, role, f"expected the key of {peer_id}, this host's peer id in the genesis")
+        if path.exists() and key_sets[0].public_key != validator.public_key:
+            raise KeyFileError(path, f"the key is not that of {validator.name} in the genesis", "key_mismatch")
+        if path.exists() and validator.l1_address not in (b"", key_sets[0].l1_address):
+            problem = f"expected the key of 0x{validator.l1_address.hex()}, this validator's L1 address in the genesis"
+            raise KeyFileError(path.with_name("l1.pem"), problem, "key_mismatch")
+
+
+def find_executor_identity(home: Home) -> ExecutorIdentity | None:
+    """Return the node's rollup, executor index and signer, or None if it is not an executor (A9).
+
+    Raises:
+        LocalError: The executor key, the `executor.rollup` setting and the genesis do not agree.
+    """
+    seed = home.keys.executor
+    if seed is None:
+        return None
+    if home.keys.is_validator:
+        raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
+    rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
+    signer = Ed25519Signer(seed)
+    for index, executor in enumerate(rollup.executors):
+        if executor.public_key == signer.public_key:
+            return ExecutorIdentity(rollup.id, index, signer)
+    raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")
+
+
+def make_network_config(home: Home, validators: Sequence[Validator] | None = None) -> NetworkConfig:
+    """Return the network configuration for a membership, which defaults to the genesis validators."""
+    genesis, config = home.genesis, home.config
+    hosts = {
+        role: LocalHost(getattr(home.keys, role), address.multiaddress)
+        for role, address in get_p2p_addresses(home).items()
+    }
+    peers = PeerDirectory(home).select_peers(validators or genesis.committee.validators)
+    return NetworkConfig(
+        name=config.name,
+        network_id=genesis.chain_id,
+        open=hosts["open"],
+        votes=hosts.get("votes"),
+        data=hosts.get("data"),
+        peers=tuple(peers.values()),
+        allowed_peer_ids=frozenset(config.p2p.allowed_peer_ids),
+        is_gossip_enabled=config.p2p.gossip,
+        is_verdict_gossip_enabled=any(rollup.executors for rollup in genesis.rollups),
+        limits=config.p2p.limits,
+    )
+
+
+def _key_error(home: Home, role: str, problem: str) -> KeyFileError:
+    return KeyFileError(get_key_path(home.path, role), problem, "key_mismatch")

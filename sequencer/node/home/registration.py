@@ -1,0 +1,46 @@
+"""Rotate the keys in a validator's home, and build the registration that announces them on the chain (K2)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.node.home.home import KEY_DIRECTORY, VALIDATOR_HOSTS, Home, HomeError
+from sequencer.node.home.key_sets import KeySet, add_key_set
+from sequencer.node.store.node_store import VOTE_LOG_DIRECTORY
+from sequencer.node.store.vote_log import read_records
+from sequencer.protocol.chain.staking import Registration, make_registration
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.primitives import Address
+
+_NEW_HOME = "create a new home with `sequencer init --candidate`"
+
+
+def make_home_registration(home: Home, account: Address) -> Registration:
+    """Return the registration of the home's newest key set for a stake account.
+
+    Raises:
+        HomeError: The home is not a validator's.
+        DecodeError: The node's name is not a valid validator name.
+    """
+    _require_validator(home)
+    hosts = [Ed25519Signer(getattr(home.keys, role)) for role in VALIDATOR_HOSTS]
+    keys, address = home.keys.key_sets[-1].to_private_keys(), str(home.config.p2p.advertise or "")
+    return make_registration(home.genesis.chain_id, account, home.config.name, keys, hosts, address)
+
+
+def rotate_keys(home: Home) -> Home:
+    """Durably add a new key set to a home, or raise `HomeError` if its node could not sign with it (D1)."""
+    _require_validator(home)
+    try:
+        read_records(home.path / VOTE_LOG_DIRECTORY)
+    except StoreError as error:
+        raise HomeError(home.path, f"the vote log is unusable ({error}); {_NEW_HOME}", "no_vote_log") from None
+    keys = KeySet.generate()
+    add_key_set(home.path / KEY_DIRECTORY, keys, home.passphrase)
+    return replace(home, keys=replace(home.keys, key_sets=(*home.keys.key_sets, keys)))
+
+
+def _require_validator(home: Home) -> None:
+    if not home.keys.is_validator:
+        raise HomeError(home.path, f"the home has no validator keys; {_NEW_HOME}", "not_a_validator")

@@ -1,0 +1,42 @@
+"""The `[rpc]` table of `config.toml`."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from ipaddress import ip_network
+
+from p2p.addresses import HostPort
+from sequencer.node.http.limits import RpcLimits
+
+_HOST = r"(?:[a-z0-9_.-]+|\[[0-9a-f:.]+\])"
+_ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
+
+
+@dataclass(frozen=True, slots=True)
+class RpcConfig:
+    """The HTTP server for JSON-RPC, WebSockets, health checks and metrics."""
+
+    listen: HostPort = _ANY_LOOPBACK_PORT
+    """The local address. The server has neither TLS nor authentication, so expose it through a proxy."""
+    allowed_hosts: tuple[str, ...] = ()
+    """Names that clients may use, such as "rpc.example.org", or "*". IP addresses and localhost always work."""
+    cors_origins: tuple[str, ...] = ()
+    """Origins whose web pages may call the node or open WebSockets, such as "https://app.example.org", or "*"."""
+    trusted_proxies: tuple[str, ...] = ()
+    """Addresses or networks, such as "10.0.0.0/8", whose X-Forwarded-For header identifies the client."""
+    limits: RpcLimits = field(default_factory=RpcLimits)
+    """Limits on RPC clients."""
+
+    def __post_init__(self) -> None:
+        for host in self.allowed_hosts:
+            if not re.fullmatch(rf"\*|{_HOST}", host.lower()):
+                raise ValueError(f'allowed_hosts: {host!r} must be a host name without scheme or port, or "*"')
+        for origin in self.cors_origins:
+            if not re.fullmatch(rf"\*|[a-z][a-z0-9+.-]*://{_HOST}(:[0-9]+)?", origin):
+                raise ValueError(f'cors_origins: {origin!r} must be scheme://host[:port] in lower case, or "*"')
+        for proxy in self.trusted_proxies:
+            try:
+                ip_network(proxy)
+            except ValueError:
+                raise ValueError(f"trusted_proxies: {proxy!r} must be an IP address or a CIDR network") from None

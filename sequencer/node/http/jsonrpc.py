@@ -1,0 +1,129 @@
+"""The JSON-RPC 2.0 envelope: requests, notifications, batches, ids and error objects.
+
+This module knows no methods and no transport. Its caller passes a message and a function that runs one call.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Literal, TypeAlias
+
+import trio
+
+from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
+from sequencer.api.errors import ErrorCode, RevertError, RpcError
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.http.metrics import RpcMetrics
+from sequencer.protocol.errors import DecodeError
+
+MAX_INLINE_ELEMENTS = 4_096
+"""A result with more list elements and object members is encoded in a worker thread, so that it delays no vote."""
+
+Params: TypeAlias = list[Any] | dict[str, Any]
+Invoke: TypeAlias = Callable[[str, Params], Awaitable[object]]
+"""Runs a method by name, and returns its result or raises `RpcError`."""
+
+
+class _Request(StrictStruct, frozen=True):
+    jsonrpc: Literal["2.0"]
+    method: str
+    params: Params | None = None
+    """The standard does not allow null, but many clients send it."""
+    id: Any = None
+
+
+@dataclass(frozen=True)
+class JsonRpc:
+    """Turns request messages into response messages."""
+
+    limits: RpcLimits
+    metrics: RpcMetrics
+
+    async def respond(self, message: bytes, invoke: Invoke) -> str | None:
+        """Return the response, or None if there were only notifications. A batch runs in order under one deadline."""
+        try:
+            value = parse_json(message)
+        except DecodeError as error:
+            return self._reject(RpcError(ErrorCode.PARSE_ERROR, str(error)))
+        deadline = trio.current_time() + self.limits.max_request_seconds
+        if isinstance(value, list):
+            return await self._respond_to_batch(value, invoke, deadline)
+        return await self._respond_to_call(value, invoke, deadline)
+
+    async def _respond_to_batch(self, calls: list[object], invoke: Invoke, deadline: float) -> str | None:
+        if not 1 <= len(calls) <= self.limits.max_batch_calls:
+            message = f"a batch must have 1..{self.limits.max_batch_calls} calls (rpc.limits.max_batch_calls)"
+            return self._reject(RpcError(ErrorCode.INVALID_REQUEST, message))
+        responses: list[str] = []
+        size = 0
+        for call in calls:
+            run = invoke if size <= self.limits.max_response_bytes else _refuse_oversized
+            if response := await self._respond_to_call(call, run, deadline):
+                responses.append(response)
+                size += len(response)
+        return f"[{','.join(responses)}]" if responses else None
+
+    async def _respond_to_call(self, call: Any, invoke: Invoke, deadline: float) -> str | None:
+        request_id = None
+        try:
+            request_id = _read_id(call)
+            request = from_json(call, _Request, "request")
+        except DecodeError as error:  # An invalid request gets a response even if it has no id.
+            return self._reject(RpcError(ErrorCode.INVALID_REQUEST, str(error), {"path": error.path}), request_id)
+        try:
+            result = await _run(request, invoke, deadline)
+        except RpcError as error:
+            return self._reject(error, request_id) if "id" in call else None
+        if "id" not in call:
+            return None
+        encode = partial(encode_json, {"jsonrpc": "2.0", "id": request_id, "result": result})
+        return await run_metered_thread(encode) if _is_large(result) else encode()
+
+    def _reject(self, error: RpcError, request_id: object = None) -> str:
+        self.metrics.errors.labels(int(error.code)).inc()
+        return encode_error(error, request_id)
+
+
+async def _run(request: _Request, invoke: Invoke, deadline: float) -> object:
+    with trio.move_on_at(deadline):
+        await cpu_checkpoint()
+        return await invoke(request.method, [] if request.params is None else request.params)
+    message = "timed out (rpc.limits.max_request_seconds); a submission may still be accepted"
+    raise RpcError(ErrorCode.UNAVAILABLE, message)
+
+
+def _is_large(result: object) -> bool:
+    """Count the elements of nested lists and dicts. The handlers that return structs bound their size themselves."""
+    values = [result]
+    for value in values:
+        if isinstance(value, list | dict):
+            if len(values) + len(value) > MAX_INLINE_ELEMENTS:
+                return True
+            values += value.values() if isinstance(value, dict) else value
+    return False
+
+
+async def _refuse_oversized(method: str, params: Params) -> object:
+    message = "the batch response is too large (rpc.limits.max_response_bytes); send this call separately"
+    raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
+
+
+def encode_error(error: RpcError, request_id: object = None) -> str:
+    """Return the text of a JSON-RPC error response."""
+    fields: dict[str, object] = {"code": error.code, "message": str(error)}
+    if isinstance(error, RevertError):
+        fields["data"] = error.output
+    elif error.data is not None:
+        fields["data"] = dict(error.data)
+    return encode_json({"jsonrpc": "2.0", "id": request_id, "error": fields})
+
+
+def _read_id(call: object) -> object:
+    value = call.get("id") if isinstance(call, dict) else None
+    if value is None or type(value) in (str, int) or (type(value) is float and math.isfinite(value)):
+        return value
+    raise DecodeError("request.id", "must be a string, a number or null")

@@ -1,0 +1,162 @@
+"""The RPC server's resource limits. The server shares a thread with consensus, so all client work is bounded."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from dataclasses import asdict, dataclass
+from typing import Protocol
+
+import trio
+
+from p2p.rate_limit import RateLimiter
+from sequencer.node.http.cpu_budget import wait_for_cpu
+
+MAX_ADDRESSES = 4_096
+"""The number of IP addresses that the rate limiter tracks. The least recently used is evicted first."""
+RETRY_AFTER_MS = 200
+"""The suggested delay for a submission that did not reach the mempool."""
+MESSAGE_UNITS = 25
+"""The fixed cost of a WebSocket message under `RpcLimits.stream_rate_per_second`."""
+REJECTION_UNITS = 25
+"""The extra cost of an item that is checked and then discarded, and therefore pays no fee."""
+REJECTED_BYTES_PER_UNIT = 16
+"""Such an item also pays for its size, which bounds the number of its fields and signatures."""
+READ_ITEM_UNITS = 4
+"""The cost per item of reading a block for a subscriber."""
+EVENT_BYTES_PER_UNIT = 64
+
+
+@dataclass(frozen=True, slots=True)
+class RpcLimits:
+    """Limits on all clients together, unless they name an address. Rate limits apply per IP address."""
+
+    cpu_share: float = 0.25
+    """The fraction of a core for all clients together. Validating a transaction that is accepted does not count."""
+    max_connections: int = 640
+    """At the limit, the address with the most connections loses one. A low limit on open files lowers this."""
+    max_idle_seconds: float = 10.0
+    """The time allowed for complete request headers to arrive. It also stops slowloris attacks."""
+    max_request_seconds: float = 10.0
+    """The time allowed to read a body (HTTP 408), and again to run its calls (error -32002)."""
+    max_write_seconds: float = 10.0
+    """The time allowed for one write before the connection is closed."""
+    max_header_bytes: int = 16_384
+    """The size of the request line and headers (HTTP 431)."""
+    max_body_bytes: int = 1 << 20
+    """The size of a request body (HTTP 413)."""
+    large_body_bytes: int = 16_384
+    """A body above this size counts against `body_budget_bytes`."""
+    body_budget_bytes: int = 16 << 20
+    """The total size of the large bodies in memory (HTTP 503). It must be at least `max_body_bytes`."""
+    max_requests: int = 64
+    """Concurrent JSON-RPC requests, counting a batch as one (HTTP 503)."""
+    max_streams: int = 128
+    """Concurrent event streams and WebSockets (HTTP 503)."""
+    max_streams_per_address: int = 32
+    """The share of those that one IP address may hold (HTTP 503)."""
+    max_submit_idle_seconds: float = 60.0
+    """The time allowed for the next complete request on `/submit`."""
+    submit_budget_bytes: int = 32 << 20
+    """The total size of the unanswered requests on `/submit`. Further requests get the code RETRY."""
+    stream_rate_per_second: float = 64_000.0
+    """The refill rate and capacity of the token bucket for streams. An item and a KiB each cost one unit."""
+    rate_per_second: float = 2_000.0
+    """The token bucket's refill rate. A request, a call, a transaction and a KiB of body each cost one unit."""
+    rate_burst: float = 8_000.0
+    """The token bucket's capacity. The largest possible submission costs 2,026 units."""
+    max_batch_calls: int = 100
+    """The number of calls in a JSON-RPC batch (error -32600)."""
+    max_response_bytes: int = 2 << 20
+    """A soft limit of about 20 ms of work. Lists are truncated, and further calls of a batch get error -32005."""
+
+    def __post_init__(self) -> None:
+        for name, value in asdict(self).items():
+            if not 0 < value < math.inf:
+                raise ValueError(f"{name}: must be a positive number")
+        for name, minimum in (("rate_burst", 2), ("stream_rate_per_second", 1)):
+            if getattr(self, name) < minimum:
+                raise ValueError(f"{name}: must be at least {minimum}")
+        if self.cpu_share > 1:
+            raise ValueError("cpu_share: must be a fraction of at most 1")
+        if self.body_budget_bytes < self.max_body_bytes:
+            raise ValueError("body_budget_bytes: must be at least max_body_bytes")
+
+
+class Throttle:
+    """The rate limit of one address on streams, which delays messages instead of rejecting them."""
+
+    def __init__(self, limiter: RateLimiter, address: str) -> None:
+        self._limiter = limiter
+        self._address = address
+
+    def charge(self, units: int) -> None:
+        self._limiter.get_bucket(self._address).charge(units, trio.current_time())
+
+    async def wait(self) -> None:
+        """Wait for as long as the address needs to repay its current debt, if it has any."""
+        if delay := self._limiter.get_bucket(self._address).get_delay(trio.current_time()):
+            await trio.sleep(delay)
+        await wait_for_cpu()
+
+
+class Holder(Protocol):
+    """A connection that holds part of a `FairPool`."""
+
+    @property
+    def client(self) -> str: ...
+
+    def abort(self) -> None: ...
+
+
+class FairPool:
+    """A capacity that no client can monopolize. When it is full, the client with the most gives way to others."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._amounts: dict[Holder, int] = {}
+        self.used = 0
+
+    def get_usage(self) -> Counter[str]:
+        """Return the amount that each client holds."""
+        usage: Counter[str] = Counter()
+        for holder, amount in self._amounts.items():
+            usage[holder.client] += amount
+        return usage
+
+    def try_hold(self, holder: Holder, amount: int = 1) -> bool:
+        """Set the holder's amount, aborting other clients' connections if that is fair. Return whether it fits."""
+        self.release(holder)
+        while self.used + amount > self._limit:
+            usage = self.get_usage()
+            victim = max(reversed(self._amounts), key=lambda other: usage[other.client], default=holder)
+            if usage[victim.client] <= usage[holder.client] + amount:
+                return False
+            self.release(victim)
+            victim.abort()
+        self._amounts[holder] = amount
+        self.used += amount
+        return True
+
+    def release(self, holder: Holder) -> None:
+        self.used -= self._amounts.pop(holder, 0)
+
+
+class CapacityCounter:
+    """A non-blocking counting semaphore that also counts failed acquisitions."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self.used = 0
+        self.rejected = 0
+
+    def try_acquire(self, amount: int = 1) -> bool:
+        """Acquire `amount` if it fits within the limit, and return whether it did."""
+        if self.used + amount > self._limit:
+            self.rejected += 1
+            return False
+        self.used += amount
+        return True
+
+    def release(self, amount: int = 1) -> None:
+        self.used -= amount

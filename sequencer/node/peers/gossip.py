@@ -1,0 +1,146 @@
+"""Batch transactions or executor votes into gossip messages, and validate the transactions of other nodes.
+
+Each gossip message costs every node milliseconds of CPU time, so entries travel together in an envelope: a canonical
+array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
+queue are dropped, and the replica retransmits them if they are still needed.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. Their votes are signed execution
+results.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Annotated, TypeAlias
+
+import trio
+from msgspec import Meta
+
+from p2p.network import Network
+from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+
+ITEM_LINGER_SECONDS = 0.25
+"""The longest time that an item waits for its envelope to fill."""
+VERDICT_LINGER_SECONDS = 0.02
+"""The same for executor votes. It is short because pending bundles wait for them."""
+MAX_ENVELOPE_ITEMS = 4_096
+ITEM_OVERHEAD_BYTES = 5
+"""The largest MessagePack length prefix of an entry or of the array."""
+TIME_BYTES = 8
+MAX_HEADER_BYTES = 16
+"""Space reserved for the encoded timestamp."""
+MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
+MAX_WAITING_BYTES = 1 << 20
+"""The capacity of the queue of unpublished entries."""
+CHECK_SLICE_SECONDS = 0.001
+"""After checking items for this long, a task yields so that votes do not wait for a whole envelope."""
+
+
+class GossipBatcher:
+    """Packs and publishes the envelopes of one gossip topic."""
+
+    def __init__(
+        self,
+        network: Network,
+        topic: TopicName = "items",
+        linger_seconds: float = ITEM_LINGER_SECONDS,
+        get_time: Callable[[], int] = lambda: int(time.time()),
+    ) -> None:
+        """Create a batcher for `topic`.
+
+        Args:
+            get_time: Supplies envelope timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
+                With whole seconds, identical envelopes from several nodes still count as one message.
+        """
+        self.counters: Counter[str] = Counter()
+        self._network = network
+        self._topic = topic
+        self._linger_seconds = linger_seconds
+        self._get_time = get_time
+        self._waiting: list[bytes] = []
+        self._waiting_bytes = 0
+        self._filled = trio.lowlevel.ParkingLot()
+
+    def publish(self, items: Sequence[bytes]) -> None:
+        """Queue entries for publication without blocking."""
+        for item in items:
+            size = len(item) + ITEM_OVERHEAD_BYTES
+            if size > MAX_ENTRIES_BYTES or self._waiting_bytes + size > MAX_WAITING_BYTES:
+                self.counters[f"gossip_{self._topic}_dropped"] += 1
+                continue
+            self._waiting.append(item)
+            self._waiting_bytes += size
+        if self._waiting:
+            self._filled.unpark()
+
+    async def run(self) -> None:
+        """Send envelopes until cancelled."""
+        while True:
+            while not self._waiting:
+                await self._filled.park()
+            if self._waiting_bytes < MAX_GOSSIP_BYTES:
+                await trio.sleep(self._linger_seconds)
+            self._send_envelope()
+            await trio.lowlevel.checkpoint()
+
+    def _send_envelope(self) -> None:
+        items = self._pop_entries()
+        if self._network.publish(encode((self._get_time().to_bytes(TIME_BYTES, "big"), *items)), self._topic):
+            self.counters[f"gossip_{self._topic}_published"] += len(items)
+            self.counters["gossip_envelopes_published"] += 1
+        else:
+            self.counters[f"gossip_{self._topic}_rejected"] += len(items)
+
+    def _pop_entries(self) -> tuple[bytes, ...]:
+        """Remove and return as many of the oldest entries as fit into one envelope."""
+        size, count = 0, 0
+        for item in self._waiting[: MAX_ENVELOPE_ITEMS - 1]:
+            if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
+                break
+            size += len(item) + ITEM_OVERHEAD_BYTES
+            count += 1
+        items, self._waiting = tuple(self._waiting[:count]), self._waiting[count:]
+        self._waiting_bytes -= size
+        return items
+
+
+async def check_envelope(data: bytes, rules: ItemRules, is_wanted: Callable[[bytes], bool]) -> dict[bytes, CheckedItem]:
+    """Decode and verify the items of an envelope that pass the cheap test `is_wanted`, and return them by encoding.
+
+    Raises:
+        DecodeError: The envelope or a checked item is invalid. A forged envelope thus wastes one failed check.
+    """
+    checked = {}
+    deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+    for item in dict.fromkeys(decode_envelope(data)):
+        if time.perf_counter() >= deadline:
+            await trio.lowlevel.checkpoint()
+            deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+        if is_wanted(item):
+            result = checked[item] = check_item(item, rules, verify_ed25519)
+            if isinstance(result, Rejection):
+                raise DecodeError("envelope", f"contains an invalid item ({result.reason.name})")
+    return checked
+
+
+_Entry: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=MAX_ITEM_BYTES)]
+_Envelope: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_length=MAX_ENVELOPE_ITEMS)]
+
+
+def decode_envelope(data: bytes) -> tuple[bytes, ...]:
+    """Return the entries of an envelope. Raises `DecodeError` if it is malformed or empty."""
+    if len(data) > MAX_GOSSIP_BYTES:
+        raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
+    timestamp, *entries = decode(data, _Envelope, "envelope")
+    if len(timestamp) != TIME_BYTES or not entries:
+        raise DecodeError("envelope", f"expected a timestamp of {TIME_BYTES} bytes and at least one entry")
+    return tuple(entries)

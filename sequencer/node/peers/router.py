@@ -1,0 +1,318 @@
+"""Translate between the network's peer names and bytes and the replica's validator ids and messages.
+
+Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's inbox.
+Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable message
+is banned (G4).
+
+The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
+uses the `open` channel. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
+It notices that by asking for epoch changes on the `open` channel (E6).
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+
+import trio
+from structlog.typing import FilteringBoundLogger
+
+from p2p.network import (
+    FollowerDown,
+    FollowerUp,
+    GossipArrived,
+    MessageArrived,
+    Network,
+    NetworkEvent,
+    OpenPeerDown,
+    OpenPeerUp,
+    PeerDown,
+    PeerUp,
+    RemotePeer,
+    Source,
+    ValidationResult,
+)
+from p2p.protocols import BAN_SECONDS, ChannelName
+from sequencer.node.home.peer_directory import PeerDirectory
+from sequencer.node.logs import WireRecorder
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.peers.gossip import check_envelope
+from sequencer.node.peers.inbox import Inbox
+from sequencer.node.peers.peer_limiter import PeerLimiter
+from sequencer.node.peers.verdict_gossip import VerdictValidator
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import DecodeError, PeerError
+from sequencer.protocol.host.events import (
+    ExecutorVotesReceived,
+    ItemsGossiped,
+    MessageReceived,
+    PeerConnected,
+    PeerDisconnected,
+)
+from sequencer.protocol.host.peer_messages import (
+    Channel,
+    EpochChanges,
+    GetEpochChanges,
+    PeerMessage,
+    decode_message,
+    encode_message,
+    get_channel,
+    peek_message_type,
+)
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import ValidatorId
+
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
+
+_BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
+PROBE_SECONDS = 2.0
+"""The interval at which a validator asks the peers outside its mesh whether its epoch has ended."""
+
+
+@dataclass(slots=True)
+class _PeerState:
+    """The connections to a validator or seed peer."""
+
+    id: ValidatorId
+    is_mesh_up: bool = False
+    is_open_up: bool = False
+    is_followed: bool = False
+    """Whether the `open` channel may serve as the route while the mesh is down."""
+    is_probed: bool = False
+    """Whether the response to a probe is outstanding."""
+    route: Literal["mesh", "open"] | None = None
+    limiter: PeerLimiter | None = None
+    """Set while there is a route."""
+
+
+class MessageRouter:
+    """Encodes a node's outgoing messages, and decodes and dispatches its incoming ones."""
+
+    _inbox: Inbox
+
+    def __init__(
+        self,
+        network: Network,
+        genesis: Genesis,
+        *,
+        directory: PeerDirectory,
+        membership: Membership,
+        is_item_wanted: Callable[[bytes], bool],
+        is_worth_gossiping: Callable[[CheckedItem], bool],
+        followers: FollowerServer,
+        log: FilteringBoundLogger,
+        recorder: WireRecorder | None,
+    ) -> None:
+        self.counters: Counter[str] = Counter()
+        self._network = network
+        self._directory = directory
+        self._item_rules = genesis.item_rules
+        self._is_item_wanted = is_item_wanted
+        self._is_worth_gossiping = is_worth_gossiping
+        self._verdicts = VerdictValidator(genesis)
+        self._followers = followers
+        self._log = log
+        self._recorder = recorder
+        self._peers: dict[str, _PeerState] = {}
+        self._banned: set[str] = set()
+        """Banned peers that have not reconnected. Their messages that are still queued are dropped."""
+        self._set_membership(membership)
+
+    def update_membership(self, membership: Membership) -> None:
+        """Connect to the validators of the current and neighbouring epochs, and disconnect from all others (E6)."""
+        self._network.set_peers(self._set_membership(membership))
+
+    def _set_membership(self, membership: Membership) -> tuple[RemotePeer, ...]:
+        remotes = self._directory.select_peers(membership.validators)
+        self._membership = membership
+        self._names = {peer: remote.name for peer, remote in remotes.items()}
+        for name, state in tuple(self._peers.items()):
+            if self._names.get(state.id) != name:
+                state.is_mesh_up = state.is_open_up = False
+                self._update_route(name)
+                self._followers.on_disconnected(name)
+                self._banned.discard(name)
+                del self._peers[name]
+        self._is_following = membership.index is None
+        for peer, name in self._names.items():
+            self._peers.setdefault(name, _PeerState(peer))
+            self._update_route(name)
+        return tuple(remotes.values())
+
+    def _update_route(self, name: str) -> None:
+        """Choose the peer's route. The replica sees a change of route as a reconnection."""
+        state = self._peers[name]
+        state.is_followed = state.is_open_up and not state.is_mesh_up and (state.is_followed or self._is_following)
+        route: Literal["mesh", "open"] | None = "mesh" if state.is_mesh_up else "open" if state.is_followed else None
+        if route == state.route:
+            return
+        if state.route is not None:
+            self._inbox.put_nowait(PeerDisconnected(state.id))
+        state.route, state.limiter = route, None
+        if route is None:
+            self._log.warning("peer_disconnected", peer=name)
+        else:
+            state.limiter = PeerLimiter(self.counters, len(self._names))
+            self._log.info("peer_connected", peer=name, route=route)
+            self._inbox.put_nowait(PeerConnected(state.id))
+
+    def get_name(self, peer: ValidatorId) -> str:
+        """Return a peer's name for operators. A peer that has left the membership has only its id."""
+        return self._names.get(peer, f"#{peer}")
+
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
+        """Queue a message for one peer. It is dropped if the peer is down or its queue is full."""
+        name = self._names.get(peer, "")
+        state = self._peers.get(name)
+        if state is not None and state.route == "open" and not self._followers.is_request(type(message)):
+            return  # A node accepts only requests from its followers.
+        channel = "open" if state is not None and state.route == "open" else _get_mesh_channel(message)
+        payload = encode_message(message)
+        if state is not None and state.limiter is not None:
+            state.limiter.on_sent(message, len(payload), trio.current_time())
+        if not self._network.send(name, channel, payload):
+            self.counters[f"{channel}_not_sent"] += 1
+
+    def broadcast(self, message: PeerMessage) -> None:
+        """Queue a message for every validator in the mesh, encoded once."""
+        self._network.broadcast(_get_mesh_channel(message), encode_message(message))
+
+    def ban(self, peer: ValidatorId, reason: str) -> None:
+        """Disconnect a peer that violated the protocol, and reject it for `BAN_SECONDS`."""
+        if peer in self._names:
+            self._ban(self._names[peer], reason)
+
+    def _ban(self, name: str, reason: str) -> None:
+        if name in self._banned:
+            return
+        self._banned.add(name)
+        self.counters["peers_banned"] += 1
+        self._log.warning("peer_banned", peer=name, seconds=BAN_SECONDS, reason=reason)
+        self._network.ban(name, BAN_SECONDS)
+
+    async def run(self, inbox: Inbox, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Run the network, with this router as its event handler, until cancelled."""
+        self._inbox = inbox
+        await self._network.run(self, task_status=task_status)
+
+    async def probe_peers(self) -> None:
+        """Ask each peer that is connected but has no route for the end of this node's epoch, until cancelled."""
+        while True:
+            await trio.sleep(PROBE_SECONDS)
+            payload = encode_message(GetEpochChanges(self._membership.committee.epoch))
+            for name, state in self._peers.items():
+                if state.is_open_up and state.route is None:
+                    state.is_probed = self._network.send(name, "open", payload)
+
+    def has_capacity(self, source: Source) -> bool:
+        return self._inbox.has_capacity(is_bulk=source in _BULK_SOURCES)
+
+    async def wait_for_capacity(self, source: Source) -> None:
+        await self._inbox.wait_for_capacity(is_bulk=source in _BULK_SOURCES)
+
+    def on_event(self, event: NetworkEvent) -> None:
+        match event:
+            case PeerUp(name) | PeerDown(name) if name in self._peers:
+                self._peers[name].is_mesh_up = isinstance(event, PeerUp)
+                if isinstance(event, PeerUp):
+                    self._banned.discard(name)
+                self._update_route(name)
+            case OpenPeerUp(name) | OpenPeerDown(name) if name in self._peers:
+                self._peers[name].is_open_up = isinstance(event, OpenPeerUp)
+                if isinstance(event, OpenPeerUp):
+                    self._banned.discard(name)
+                else:
+                    self._followers.on_disconnected(name)
+                self._update_route(name)
+            case MessageArrived():
+                self._receive(event)
+            case FollowerUp(name):
+                self._banned.discard(name)
+                self.counters["followers_up"] += 1
+            case FollowerDown(name):
+                self._banned.discard(name)
+                self._followers.on_disconnected(name)
+                self.counters["followers_down"] += 1
+
+    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+        try:
+            is_useful = await (self._receive_items if event.topic == "items" else self._receive_votes)(event.data)
+        except PeerError:
+            self.counters["gossip_envelopes_invalid"] += 1
+            return ValidationResult.REJECT
+        return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
+
+    async def _receive_items(self, data: bytes) -> bool:
+        """Queue an envelope's items, and return whether one is new and would cost its sender a fee."""
+        if not self.has_capacity("items"):
+            self.counters["gossip_envelopes_dropped"] += 1
+            return False
+        checked = await check_envelope(data, self._item_rules, self._is_item_wanted)
+        if checked:
+            self.counters["gossip_items_received"] += len(checked)
+            self._inbox.put_nowait(ItemsGossiped(tuple(checked), checked))
+        return any(map(self._is_worth_gossiping, checked.values()))
+
+    async def _receive_votes(self, data: bytes) -> bool:
+        """Queue an envelope's executor votes, and return whether one is new."""
+        await self.wait_for_capacity("verdicts")
+        votes, is_new = self._verdicts.unpack(data)
+        self.counters["gossip_verdicts_received"] += len(votes)
+        self._inbox.put_nowait(ExecutorVotesReceived(votes))
+        return is_new
+
+    def _receive(self, event: MessageArrived) -> None:
+        if event.name in self._banned:
+            self.counters["messages_from_banned"] += 1
+            return
+        try:
+            self._dispatch(event)
+        except PeerError as error:
+            self._ban(event.name, str(error))
+
+    def _dispatch(self, event: MessageArrived) -> None:
+        """Filter a message by its type, then decode and deliver it. Raises `PeerError` if it is malformed."""
+        state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.channel == "open"
+        if is_open and self._followers.is_request(kind):
+            self._followers.receive(event.name, self._decode(event))
+        elif state is None:
+            if is_open:
+                self._followers.reject(event.name)
+        elif is_open and state.is_probed and kind is EpochChanges:
+            state.is_probed = False
+            self._on_probe_response(event.name, state, self._decode(event))
+        elif state.limiter is None or is_open != (state.route == "open"):
+            self.counters["messages_off_route"] += 1
+        elif state.limiter.admit(kind, trio.current_time()):
+            message = self._decode(event)
+            if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
+                self._recorder.record(event.name, index, message)
+            self._inbox.put_nowait(MessageReceived(state.id, message))
+
+    def _on_probe_response(self, name: str, state: _PeerState, message: PeerMessage) -> None:
+        """Follow a peer that is in a later epoch. The replica verifies its proofs and then starts to sync."""
+        if isinstance(message, EpochChanges) and message.changes:
+            state.is_followed = True
+            self._update_route(name)
+            self._inbox.put_nowait(MessageReceived(state.id, message))
+
+    def _decode(self, event: MessageArrived) -> PeerMessage:
+        # The open channel carries a subset of the data channel's message types.
+        channel = Channel.VOTES if event.channel == "votes" else Channel.DATA
+        try:
+            message = decode_message(event.payload, channel)
+        except DecodeError:
+            self.counters["messages_undecodable"] += 1
+            raise
+        self.counters[f"{event.channel}_received"] += 1
+        return message
+
+
+def _get_mesh_channel(message: PeerMessage) -> ChannelName:
+    return "votes" if get_channel(message) is Channel.VOTES else "data"

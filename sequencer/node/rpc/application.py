@@ -1,0 +1,280 @@
+"""The routes: `POST /` (JSON-RPC), `GET /events`, `/health`, `/live` and `/metrics`, two WebSockets, and `/evm/*`.
+
+`GET /` and `/dashboard` serve web pages. Every request passes the guard and CORS handling. This module also
+enforces the per-address rate limit and the limits on body size and concurrency.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import TypeAlias
+
+import trio
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from starlette.middleware.cors import CORSMiddleware
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response
+from starlette.types import ASGIApp, Receive, Scope, Send
+from wsproto import ConnectionType, WSConnection
+from wsproto.events import AcceptConnection
+from wsproto.utilities import RemoteProtocolError
+
+from p2p.rate_limit import RateLimiter
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
+from sequencer.api.websocket import DisconnectedError, WebSocket
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.connections import HttpConnection
+from sequencer.node.http.guard import EVM_PATH_PREFIX, LOCAL_ORIGINS, HttpError, RequestGuard, check_json_content
+from sequencer.node.http.jsonrpc import JsonRpc, encode_error
+from sequencer.node.http.limits import MAX_ADDRESSES, FairPool, Throttle
+from sequencer.node.http.metrics import RpcMetrics
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.block_feed import BlockFeed
+from sequencer.node.rpc.bulk_submission import BulkSubmission
+from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
+from sequencer.node.rpc.dispatch import Handlers, RpcDispatcher
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.endpoint import Endpoint, make_endpoints
+from sequencer.node.rpc.eth.websocket import Session
+from sequencer.node.rpc.events import read_start_height, stream_events
+from sequencer.node.rpc.methods import HANDLERS
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+
+RouteHandler: TypeAlias = Callable[[Request, Send], Awaitable[Response | None]]
+"""Returns a response, or None if it has streamed one itself."""
+_NO_STORE = {"cache-control": "no-store"}
+_UPGRADE = {"upgrade": "websocket", "connection": "upgrade", "sec-websocket-version": "13"}
+
+
+class RpcApplication:
+    """The ASGI application of one node."""
+
+    def __init__(
+        self, backend: RpcBackend, guard: RequestGuard, config: RpcConfig, metrics: RpcMetrics, evm: EvmBackend | None
+    ) -> None:
+        self._backend = backend
+        self._guard = guard
+        self._limits = limits = config.limits
+        self._jsonrpc = JsonRpc(limits, metrics)
+        self._rate_limiter = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
+        self._bodies = FairPool(limits.body_budget_bytes)
+        self._requests = FairPool(limits.max_requests)
+        self._streams = FairPool(limits.max_streams)
+        self._stream_limiter = RateLimiter(limits.stream_rate_per_second, limits.stream_rate_per_second, MAX_ADDRESSES)
+        self._submission = BulkSubmission(backend, limits)
+        self._feed = BlockFeed(backend)
+        self._metrics = metrics
+        metrics.streams.set_function(lambda: self._streams.used)
+        endpoints = {} if evm is None else make_endpoints(backend, evm)
+        handlers = dict(HANDLERS)
+        if first := next(iter(endpoints.values()), None):
+            handlers |= first.network_handlers
+        self._routes: dict[str, dict[str, RouteHandler]] = {
+            "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
+            "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
+            "/health": dict.fromkeys(("GET", "HEAD"), self._handle_health),
+            "/live": dict.fromkeys(("GET", "HEAD"), self._handle_live),
+            "/metrics": dict.fromkeys(("GET", "HEAD"), self._handle_metrics),
+            SUBMIT_PATH: {"GET": self._handle_websocket},
+            BLOCKS_PATH: {"GET": self._handle_websocket},
+        }
+        for path, file in load_static_files().items():
+            self._routes.setdefault(path, {}).update(dict.fromkeys(("GET", "HEAD"), partial(self._handle_file, file)))
+        for path, endpoint in endpoints.items():
+            self._routes[path] = {
+                "POST": partial(self._handle_rpc, RpcDispatcher(backend, endpoint.handlers, limits, metrics)),
+                "GET": partial(self._handle_rpc_websocket, endpoint),
+            }
+        self._cors = CORSMiddleware(
+            partial(self._report_errors, self._route),
+            config.cors_origins,
+            allow_origin_regex=LOCAL_ORIGINS,  # The guard has already refused them where they are not allowed.
+            allow_methods=("GET", "HEAD", "POST"),
+            allow_headers=("*",),
+            allow_private_network=True,
+            expose_headers=("Retry-After",),
+        )
+
+    def add_external_rollup(self, name: str, handlers: Handlers) -> None:
+        """Serve the Ethereum methods of a rollup that an execution client runs. It has no WebSocket (A39)."""
+        dispatcher = RpcDispatcher(self._backend, handlers, self._limits, self._metrics)
+        self._routes[EVM_PATH_PREFIX + name] = {"POST": partial(self._handle_rpc, dispatcher)}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._report_errors(self._admit, scope, receive, send)
+
+    async def _report_errors(self, app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await app(scope, receive, send)
+        except HttpError as error:
+            self._metrics.rejected.labels(error.http_status).inc()
+            await error.to_response()(scope, receive, send)
+
+    async def _admit(self, scope: Scope, receive: Receive, send: Send) -> None:
+        self._guard.check(Request(scope))
+        await self._cors(scope, receive, send)
+
+    async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request, path = Request(scope, receive), scope["path"]
+        handlers = {} if path == "*" else self._routes.get(path)
+        if handlers is None:
+            routes = (route for route in self._routes if not route.startswith(f"{DASHBOARD_PATH}/"))
+            raise HttpError(404, f"unknown route; use one of {', '.join(routes)}")
+        allow = {"allow": ", ".join([*handlers, "OPTIONS"])}
+        if request.method == "OPTIONS":
+            await Response(status_code=204, headers=allow)(scope, receive, send)
+        elif request.method not in handlers:
+            raise HttpError(405, f"{path} accepts only {allow['allow']}", headers=allow)
+        elif response := await handlers[request.method](request, send):
+            await response(scope, receive, send)
+
+    async def _handle_rpc(self, dispatcher: RpcDispatcher, request: Request, send: Send) -> Response:
+        connection: HttpConnection = request["connection"]
+        charge = partial(self._charge, connection.client)
+        check_json_content(request)
+        charge(1)
+        try:
+            body = await self._read_body(request)
+            charge(len(body) // 1024)
+            if not self._requests.try_hold(connection):
+                raise HttpError.for_limit(503, "too many concurrent requests", "max_requests")
+            response = await self._jsonrpc.respond(body, partial(dispatcher.invoke, charge))
+        finally:
+            self._bodies.release(connection)
+            self._requests.release(connection)
+        return Response(status_code=204) if response is None else Response(response, media_type="application/json")
+
+    def _charge(self, client: str, units: int) -> None:
+        """Apply the rate limit. Within a call, the error fails only that call."""
+        if units > self._limits.rate_burst:
+            raise HttpError.for_limit(429, f"{units} units at once are too many; split the request", "rate_burst")
+        if wait := self._rate_limiter.acquire(client, units, trio.current_time()):
+            raise HttpError.for_limit(429, "too many requests from this address", "rate_per_second", math.ceil(wait))
+
+    async def _read_body(self, request: Request) -> bytes:
+        """Read the body, or raise `HttpError` if it exceeds the size, memory or time limit."""
+        self._check_body_size(int(request.headers.get("content-length", 0)))
+        body, connection = bytearray(), request["connection"]
+        with trio.move_on_after(self._limits.max_request_seconds):
+            while (message := await request.receive())["more_body"]:
+                body += message["body"]
+                self._check_body_size(len(body))
+                if len(body) > self._limits.large_body_bytes and not self._bodies.try_hold(connection, len(body)):
+                    raise HttpError.for_limit(503, "too many large bodies at once", "body_budget_bytes")
+            return bytes(body)
+        raise HttpError.for_limit(408, "the body did not arrive in time", "max_request_seconds")
+
+    def _check_body_size(self, size: int) -> None:
+        if size > self._limits.max_body_bytes:
+            raise HttpError.for_limit(413, f"the body exceeds {self._limits.max_body_bytes} bytes", "max_body_bytes")
+
+    @contextmanager
+    def _open_stream(self, connection: HttpConnection) -> Iterator[Throttle]:
+        self._charge(connection.client, 1)
+        if self._streams.get_usage()[connection.client] >= self._limits.max_streams_per_address:
+            raise HttpError.for_limit(503, "too many open streams from this address", "max_streams_per_address")
+        if not self._streams.try_hold(connection):
+            raise HttpError.for_limit(503, "too many open streams", "max_streams")
+        try:
+            yield Throttle(self._stream_limiter, connection.client)
+        finally:
+            self._streams.release(connection)
+
+    async def _handle_events(self, request: Request, send: Send) -> None:
+        with self._open_stream(request["connection"]) as throttle:
+            await stream_events(self._backend, throttle, request, send)
+
+    async def _handle_websocket(self, request: Request, send: Send) -> None:
+        async def serve(socket: WebSocket, throttle: Throttle) -> None:
+            if request["path"] == SUBMIT_PATH:
+                await self._submission.serve(socket, throttle)
+            else:
+                start = max(read_start_height(request), 1)
+                await self._feed.serve(socket, throttle, start, self._read_namespace(request))
+
+        await self._run_websocket(request, MAX_REQUEST_BYTES, serve, lambda text: encode(ErrorMessage(text.encode())))
+
+    async def _handle_rpc_websocket(self, endpoint: Endpoint, request: Request, send: Send) -> None:
+        connection: HttpConnection = request["connection"]
+
+        async def serve(socket: WebSocket, throttle: Throttle) -> None:
+            session = Session(endpoint, connection, socket, throttle)
+            await session.serve(self._jsonrpc, partial(self._charge, connection.client))
+
+        await self._run_websocket(request, self._limits.max_body_bytes, serve, str)
+
+    async def _run_websocket(
+        self,
+        request: Request,
+        max_message_bytes: int,
+        serve: Callable[[WebSocket, Throttle], Awaitable[None]],
+        wrap_error: Callable[[str], bytes | str],
+    ) -> None:
+        """Accept a WebSocket and serve it. A JSON-RPC error response that ends it passes through `wrap_error`."""
+        socket = _read_handshake(request, max_message_bytes)
+        with self._open_stream(request["connection"]) as throttle:
+            try:
+                await socket.send_event(AcceptConnection())
+                await serve(socket, throttle)
+            except* DisconnectedError:
+                pass
+            except* (RpcError, DecodeError, UnavailableError, trio.TooSlowError) as errors:
+                failure = _to_rpc_error(errors.exceptions[0])
+                self._metrics.errors.labels(int(failure.code)).inc()
+                with suppress(DisconnectedError):
+                    await socket.send(wrap_error(encode_error(failure)))
+        await socket.send_close()
+
+    def _read_namespace(self, request: Request) -> RollupId:
+        known = [str(SYSTEM_NAMESPACE), *(str(rollup.id) for rollup in self._backend.genesis.rollups)]
+        namespace = request.query_params.get("namespace", known[0])
+        if namespace not in known:
+            raise DecodeError("$.namespace", "must be 0 or the id of a rollup; seq_rollups lists them")
+        return int(namespace)
+
+    async def _handle_file(self, file: StaticFile, request: Request, send: Send) -> Response:
+        self._charge(request["connection"].client, 1)
+        return file.to_response()
+
+    async def _handle_health(self, request: Request, send: Send) -> Response:
+        """Return 200 if the node is in step with the chain, and otherwise 503 with the reasons."""
+        try:
+            status = await self._backend.get_status()
+        except UnavailableError as error:
+            raise HttpError(503, str(error), ErrorCode.UNAVAILABLE) from None
+        body = {"healthy": not status.problems, "height": status.height, "problems": status.problems}
+        return JSONResponse(body, 503 if status.problems else 200, _NO_STORE)
+
+    async def _handle_live(self, request: Request, send: Send) -> Response:
+        """Any response proves that the event loop runs, because a failed task would have stopped the whole node."""
+        return JSONResponse({"live": True}, headers=_NO_STORE)
+
+    async def _handle_metrics(self, request: Request, send: Send) -> Response:
+        return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+
+def _read_handshake(request: Request, max_message_bytes: int) -> WebSocket:
+    """Return a WebSocket that is ready to be accepted, or raise `HttpError`."""
+    if "upgrade" not in request.headers or request["http_version"] == "1.0":
+        raise HttpError(426, "this route is a WebSocket; a proxy must forward the Upgrade header", headers=_UPGRADE)
+    protocol = WSConnection(ConnectionType.SERVER)
+    try:
+        protocol.initiate_upgrade_connection(request.headers.raw, request["path"])
+    except (RemoteProtocolError, UnicodeError) as error:
+        raise HttpError(400, f"invalid WebSocket handshake: {error}", headers=_UPGRADE) from None
+    next(protocol.events())  # This event only repeats the request.
+    return WebSocket(request["connection"], protocol, max_message_bytes)
+
+
+def _to_rpc_error(error: Exception) -> RpcError:
+    if isinstance(error, RpcError):
+        return error
+    if isinstance(error, DecodeError):
+        return RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path, "detail": error.reason})
+    return RpcError(ErrorCode.UNAVAILABLE, str(error) or "timed out; reconnect and resend unanswered requests")

@@ -1,0 +1,188 @@
+"""The interface between the RPC server and a node. `sequencer.node.rpc.node_backend` implements it.
+
+Handlers call it from their own tasks on the node's trio thread. Any call can be cancelled at the request deadline and
+must then leak nothing. Only `submit_items` changes state.
+
+An item is an encoded entry of a block, usually a signed bundle. A certificate is a quorum of validator signatures on a
+block's commitment (its Merkle roots), and covers that height and all lower ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, L1ReaderStatus, StatusResponse
+from sequencer.execution.atomicity.audit import Dispute
+from sequencer.execution.atomicity.dry_run import DryRunResult
+from sequencer.execution.engine.history import StateListing, StateReading
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.ordering.consensus.vote_history import ViewVotes
+from sequencer.ordering.mempool.tables import DroppedTx
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.outcome import ItemResult
+from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
+from sequencer.protocol.results.claims import EpochClaims
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.interface import LegFailure
+
+
+class UnavailableError(LocalError):
+    """The node is stopping, catching up or overloaded. A retry may succeed."""
+
+
+class HeightNotRetainedError(LocalError):
+    """The node does not have the state of the requested height."""
+
+
+class NotExecutedError(LocalError):
+    """The node does not execute the external rollup, or has stopped serving its state (A12)."""
+
+    def __init__(self, rollup: Rollup, cause: str | None = None, excluded: Collection[str] = ()) -> None:
+        """`cause` says why the rollup is frozen. Clients are not referred to the `excluded` executors."""
+        self.executors = tuple(executor.name for executor in rollup.executors if executor.name not in excluded)
+        problem = f"this node has no state for external rollup {rollup.name!r}" + (f" because {cause}" if cause else "")
+        remedy = f"query an executor ({', '.join(self.executors)})" if self.executors else "contact its operators"
+        super().__init__(f"{problem}; {remedy}")
+        self.rollup = rollup.name
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionRecord:
+    """The position and result of an item that the node knows.
+
+    If the item was ordered more than once, this is the occurrence that was admitted. An inadmissible occurrence counts
+    only once the mempool has stopped retrying the item.
+    """
+
+    item_id: Digest
+    height: Height | None
+    """The height of the item's block, or None if it has not been ordered yet."""
+    result: ItemResult | None
+    """None if and only if `height` is None."""
+    dropped: DroppedTx | None = None
+
+    @property
+    def status(self) -> BundleStatus:
+        if self.result is None and self.dropped is None:
+            return BundleStatus.PENDING
+        return BundleTrace(self.item_id, result=self.result, dropped=self.dropped).status
+
+
+class RpcBackend(Protocol):
+    """The queries that a node must support. Any of them may raise `UnavailableError`."""
+
+    @property
+    def peer_addresses(self) -> dict[str, str]:
+        """The multiaddresses of the validators' hosts that this node knows, by peer id."""
+
+    @property
+    def genesis(self) -> Genesis:
+        """The genesis of the node's network."""
+
+    async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        """Submit 1..1,000 items and return one result for each, in order.
+
+        The call returns once every item is accepted (in a durable batch), held in the mempool or rejected. Cancelling
+        it does not withdraw the items. `UnavailableError` means that none of them was submitted.
+        """
+
+    async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
+        """Dry-run an item as the only one of the next block. Return the latest executed height and the result.
+
+        Signatures are verified only if `is_signed` is true.
+        """
+
+    async def get_status(self) -> StatusResponse: ...
+
+    async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
+        """Return the item's record, or None if it is unknown or pruned."""
+
+    async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
+        """Return the bundle's trace, which is empty if the bundle is unknown."""
+
+    def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
+        """Return the failed conditions and operations of a recently aborted bundle."""
+
+    async def get_receipt(self, bundle_id: Digest) -> bytes | None:
+        """Return the encoded proof of a bundle's outcome, or None until a certificate covers it."""
+
+    async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
+        """Return up to 100 blocks in `range(from_height, until_height)`, stopping at the first missing height."""
+
+    async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
+        """Return a block's items in order, or None if the block is pruned or not yet executed."""
+
+    async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
+        """Return the certificate of the lowest certified height ≥ `from_height`."""
+
+    async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
+        """Return the value of a key at the end of `height`, by default the latest.
+
+        Raises:
+            HeightNotRetainedError: The height is not one of the latest 256.
+            NotExecutedError: This node does not execute the rollup.
+        """
+
+    async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
+        """Scan the state of a rollup (0 for the system state) for keys with a prefix. Raises like `get_state`."""
+
+    async def get_system_state(self) -> tuple[Height, StateTree]:
+        """Return the latest executed height and its system state."""
+
+    async def get_account(self, address: Address) -> AccountResponse:
+        """Return a payer's latest fee balance and sequence numbers. They are zero for an unknown payer."""
+
+    async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
+        """Return an encoded `KeyProof` of a key's value or absence at `height`. Raises like `get_state`."""
+
+    async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
+        """Return a cross-rollup message with a Merkle path to its source's outbox root.
+
+        The path is for the highest retained height up to `max_height` at which the outbox contained the message. If
+        there is no such height, return None. Raises `NotExecutedError` if this node does not execute the source.
+        """
+
+    async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes: ...
+
+    async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
+
+    async def get_committee(self, epoch: Epoch | None) -> Committee:
+        """Return the committee of an epoch up to the next one, by default the current, or raise `UnknownEpochError`."""
+
+    async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        """Return up to `count` consecutive proofs of epoch changes. All but the first must fit in `max_bytes`."""
+
+    async def list_claim_epochs(self) -> Sequence[Epoch]:
+        """Return the epochs whose claims are stored, in ascending order."""
+
+    async def get_claims(self, epoch: Epoch) -> tuple[EpochClaims | None, EpochChange | None]:
+        """Return an epoch's claims and the proof that it has ended, as far as they are stored."""
+
+    def list_votes(self) -> list[ViewVotes]:
+        """Return who voted in the latest views, up to the current one."""
+
+    def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
+        """Return the evidence against validators and executors. Indices are stable until evidence expires."""
+
+    def get_l1_reader_status(self) -> L1ReaderStatus | None:
+        """Return the state of the node's L1 connection, or None if it has none."""
+
+    def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
+        """Return the funded accounts of a devnet, or None on any other network."""
+
+    async def wait_for_update(self, seen: int) -> int:
+        """Wait until the update count exceeds `seen`, then return it.
+
+        The count increases with every stored block and certificate. Callers then read the store themselves, so no data
+        is queued for a slow client.
+        """

@@ -1,0 +1,137 @@
+"""The `/blocks` WebSocket, which pushes each block as soon as a certificate (a quorum's signatures) covers it.
+
+Subscribers share a cache of encoded messages. Each has only a height and the message that it is writing, so nothing
+queues up for a slow reader. A namespace is a rollup's part of a block, except that namespace 0 lists all items.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from dataclasses import replace
+from functools import partial
+from typing import TypeAlias
+
+import trio
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.stream import BlockMessage, UndecidedItem
+from sequencer.api.websocket import WebSocket
+from sequencer.execution.engine.commitments import compute_namespace_entries
+from sequencer.execution.proofs import build_data_proof, list_decisions
+from sequencer.node.http.cpu_budget import as_subscription, run_metered, run_metered_thread, without_cpu_waits
+from sequencer.node.http.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.results.data_proof import DataProof
+from sequencer.protocol.results.executed import ExecutedBlock
+
+MAX_CACHED_MESSAGES = 256
+MAX_CACHED_BYTES = 16 << 20
+_UNDECIDED = (Status.INADMISSIBLE, Status.PENDING)
+_Key: TypeAlias = tuple[Height, RollupId]
+
+
+class BlockFeed:
+    """Serves all block subscribers of one node."""
+
+    def __init__(self, backend: RpcBackend) -> None:
+        self._backend = backend
+        self._cache: OrderedDict[_Key, bytes] = OrderedDict()
+        self._cached_bytes = 0
+        self._encoding: dict[_Key, trio.Event] = {}
+
+    async def serve(self, socket: WebSocket, throttle: Throttle, start: Height, namespace: RollupId) -> None:
+        """Send blocks from `start` until the client disconnects. A pruned height raises `RpcError`."""
+        await self._check_retained(start)
+        async with trio.open_nursery() as nursery:
+            with as_subscription():
+                nursery.start_soon(run_metered, self._push, socket, throttle, start, namespace)
+            await socket.receive()
+            raise DecodeError("message", "is not expected on this route; send transactions to /submit")
+
+    async def _push(self, socket: WebSocket, throttle: Throttle, height: Height, namespace: RollupId) -> None:
+        update_count = 0
+        while True:
+            if await self._backend.get_certificate(height) is not None:
+                await throttle.wait()  # Waiting only after a message would make the first of each connection free.
+                message = await self._get_message(throttle, height, namespace)
+                if message is not None:
+                    throttle.charge(MESSAGE_UNITS + len(message) // 1024)
+                    await socket.send(message)
+                    height += 1
+                    continue
+                await self._check_retained(height)
+            update_count = await self._backend.wait_for_update(update_count)
+
+    async def _check_retained(self, height: Height) -> None:
+        status = await self._backend.get_status()
+        if height < status.oldest_height:
+            message = f"from: height {height} is pruned; start at {status.oldest_height} or use another node"
+            data = {"reason": "pruned", "oldest_height": status.oldest_height, "height": status.height}
+            raise RpcError(ErrorCode.NOT_FOUND, message, data)
+
+    async def _get_message(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
+        key = (height, namespace)
+        # Subscribers wake together, and only one should encode. A lock would release the others one at a time.
+        while key in self._encoding:
+            await self._encoding[key].wait()
+        if (message := self._cache.get(key)) is not None:
+            return message
+        self._encoding[key] = trio.Event()
+        try:
+            with without_cpu_waits():
+                message = await self._encode(throttle, height, namespace)
+        finally:
+            self._encoding.pop(key).set()
+        if message is not None:
+            self._cache[key] = message
+            self._cached_bytes += len(message)
+            while len(self._cache) > MAX_CACHED_MESSAGES or self._cached_bytes > MAX_CACHED_BYTES:
+                self._cached_bytes -= len(self._cache.popitem(last=False)[1])
+        return message
+
+    async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
+        """Build a message, and charge for the reads, which can be much larger than the result."""
+        records = await self._backend.get_blocks(height, height + 1)
+        if not records:
+            return None
+        throttle.charge(READ_ITEM_UNITS * len(records[0].block.results))
+        message = make_block_message(records[0], namespace)
+        if namespace in self._backend.genesis.item_rules.data_rollups:
+            message = replace(message, data=await self._prove_data(throttle, records[0].block, namespace))
+        return encode(message)
+
+    async def _prove_data(self, throttle: Throttle, block: ExecutedBlock, rollup: RollupId) -> DataProof:
+        """Read the rollup's decided bundles from the blocks that ordered them, and prove their entries (A23)."""
+        decisions = list_decisions(block, rollup)
+        bundles: dict[Digest, bytes] = {}
+        for ordered in sorted({decision.ordered_height for decision in decisions}):
+            items = await self._backend.get_items(ordered)
+            if items is None:
+                height, status = block.header.height, await self._backend.get_status()
+                message = f"from: height {height} needs the data of height {ordered}, which is pruned; use another node"
+                oldest = max(height + 1, status.oldest_height)
+                data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
+                raise RpcError(ErrorCode.NOT_FOUND, message, data)
+            throttle.charge(MESSAGE_UNITS + sum(map(len, items)) // 1024)
+            bundles |= {each.item_id: items[each.ordered_index] for each in decisions if each.ordered_height == ordered}
+        # Decoding a block's worth of bundles on the event loop would delay votes.
+        return await run_metered_thread(partial(build_data_proof, block, rollup, bundles))
+
+
+def make_block_message(record: BlockRecord, namespace: RollupId = SYSTEM_NAMESPACE) -> BlockMessage:
+    """Return the message for the subscribers of one namespace."""
+    block = record.block
+    results = block.results if namespace == SYSTEM_NAMESPACE else ()
+    return BlockMessage(
+        commitment=block.commitment,
+        certificate=record.certificate,
+        entries=compute_namespace_entries(block.namespaces),
+        leaves=next((entry.leaves for entry in block.namespaces if entry.namespace == namespace), ()),
+        outcomes=block.outcomes,
+        undecided=tuple(UndecidedItem(r.index, r.status, r.reason) for r in results if r.status in _UNDECIDED),
+    )

@@ -1,0 +1,112 @@
+"""The `/submit` WebSocket, which passes pipelined requests of encoded transactions (items) to the node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from sequencer.api.stream import MAX_PIPELINED_REQUESTS, ItemRejection, SubmitCode, SubmitRequest, SubmitResponse
+from sequencer.api.websocket import DisconnectedError, WebSocket
+from sequencer.node.http.cpu_budget import run_metered
+from sequencer.node.http.limits import (
+    MESSAGE_UNITS,
+    REJECTED_BYTES_PER_UNIT,
+    REJECTION_UNITS,
+    RETRY_AFTER_MS,
+    CapacityCounter,
+    RpcLimits,
+    Throttle,
+)
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.outcome import Reason
+
+MAX_DETAIL_CHARACTERS = 200
+_RESENT = (Reason.DUPLICATE, Reason.SEQUENCE_USED)
+"""A correct client gets these after a failover. Charging for their size would stall it and cause another failover."""
+
+
+class BulkSubmission:
+    """Serves all submitting connections of one node."""
+
+    def __init__(self, backend: RpcBackend, limits: RpcLimits) -> None:
+        self._backend = backend
+        self._limits = limits
+        self._budget = CapacityCounter(limits.submit_budget_bytes)
+
+    async def serve(self, socket: WebSocket, throttle: Throttle) -> None:
+        """Handle requests until the connection ends with `DisconnectedError`, `DecodeError` or `TooSlowError`."""
+        slots = trio.Semaphore(MAX_PIPELINED_REQUESTS)
+        async with trio.open_nursery() as nursery:
+            try:
+                while True:
+                    await slots.acquire()  # This checkpoint also lets the previous request reach the node first.
+                    with trio.fail_after(self._limits.max_submit_idle_seconds):
+                        data = await socket.receive()
+                    await throttle.wait()
+                    throttle.charge(MESSAGE_UNITS + len(data) // 1024)
+                    request = decode(data, SubmitRequest, "request")
+                    throttle.charge(len(request.items))
+                    if self._budget.try_acquire(len(data)):
+                        nursery.start_soon(run_metered, self._respond, socket, throttle, slots, request, len(data))
+                    else:
+                        await socket.send(encode(_make_retry_response(request)))
+                        slots.release()
+            except (DisconnectedError, DecodeError) as error:
+                failure = error  # Open requests finish first, or a client could evade the charge for invalid items.
+        raise failure
+
+    async def _respond(
+        self, socket: WebSocket, throttle: Throttle, slots: trio.Semaphore, request: SubmitRequest, size: int
+    ) -> None:
+        try:
+            response = encode(await self._submit(request, throttle))
+        finally:
+            self._budget.release(size)
+        del request  # A client that does not read must hold neither the shared budget nor the memory that it counts.
+        with suppress(DisconnectedError):
+            await socket.send(response)
+        slots.release()
+
+    async def _submit(self, request: SubmitRequest, throttle: Throttle) -> SubmitResponse:
+        try:
+            with trio.fail_after(self._limits.max_request_seconds):
+                results = await self._backend.submit_items(request.items) if request.items else ()
+        except UnavailableError:
+            return _make_retry_response(request)
+        throttle.charge(_compute_rejection_units(request.items, results))
+        return _make_response(request, results)
+
+
+def _compute_rejection_units(items: Sequence[bytes], results: Sequence[SubmissionResult]) -> int:
+    """Return the cost of the items that were checked in vain. An item that was discarded unchecked has no id."""
+    return sum(
+        REJECTION_UNITS + (0 if result.rejection.reason in _RESENT else len(item) // REJECTED_BYTES_PER_UNIT)
+        for item, result in zip(items, results, strict=True)
+        if result.rejection is not None and result.item_id != ZERO_DIGEST
+    )
+
+
+def _make_retry_response(request: SubmitRequest) -> SubmitResponse:
+    return SubmitResponse(request.id, bytes([SubmitCode.RETRY]) * len(request.items), (), RETRY_AFTER_MS)
+
+
+def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) -> SubmitResponse:
+    codes, rejections = bytearray(), []
+    for position, result in enumerate(results):
+        rejection = result.rejection
+        if rejection is None:
+            codes.append(SubmitCode.ACCEPTED if result.status is SubmissionStatus.ACCEPTED else SubmitCode.HELD)
+        elif rejection.reason is Reason.QUEUE_FULL:
+            codes.append(SubmitCode.RETRY)
+        else:
+            codes.append(SubmitCode.REJECTED)
+            detail = rejection.detail[:MAX_DETAIL_CHARACTERS]
+            rejections.append(ItemRejection(position, rejection.reason.value, rejection.path, detail))
+    retry_after_ms = results[-1].retry_after_ms if results else 0  # Overload rejects a suffix of the request.
+    return SubmitResponse(request.id, bytes(codes), tuple(rejections), retry_after_ms)

@@ -1,0 +1,95 @@
+"""The lifecycle of one bundle, as collected by a node for `seq_getBundleReceipt`.
+
+A bundle is first ordered in a block. It is decided (committed or aborted) in that block or, if it has to wait for the
+verdicts of external rollups, in a later one. The fields `dropped`, `waits` and `failures` come from bounded in-memory
+tables and may be missing. The other fields of an ordered bundle survive a restart.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from sequencer.api.results import BundleStatus
+from sequencer.execution.engine.explanations import AncestorWait
+from sequencer.ordering.mempool.tables import DroppedTx, DropReason
+from sequencer.protocol.ethereum.block import IncludedTransaction
+from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import ItemResult, Reason, Status
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.executed import Decision
+from sequencer.vm.interface import LegFailure
+
+
+@dataclass(frozen=True, slots=True)
+class OrderedCertificate:
+    """A verdict certificate from a rollup's executors, with its position and result in the log (A9)."""
+
+    height: Height
+    index: int
+    item_id: Digest
+    certificate: ExecutorCertificate
+    result: ItemResult
+
+
+@dataclass(frozen=True, slots=True)
+class BundleTrace:
+    """A node's information about one bundle. Fields keep their defaults until they are known."""
+
+    bundle_id: Digest
+    bundle: Bundle | None = None
+    """None if the bundle is neither in the mempool nor in a stored block."""
+    height: Height | None = None
+    """The height at which the bundle was ordered."""
+    result: ItemResult | None = None
+    """Its status is PENDING until the bundle is decided."""
+    decided_height: Height | None = None
+    deadline: Height | None = None
+    """The last height at which an ordered, undecided bundle can be decided."""
+    dropped: DroppedTx | None = None
+    """Set if the mempool dropped the bundle before it was ordered."""
+    decision: Decision | None = None
+    roots: tuple[ExecutionEntry, ...] = ()
+    """The roots of the bundle's rollups at `decided_height`."""
+    certificates: tuple[OrderedCertificate, ...] = ()
+    """In log order."""
+    waits: tuple[AncestorWait, ...] = ()
+    """The earlier, unresolved items that the bundle had to wait for."""
+    failures: tuple[LegFailure, ...] = ()
+    """The failed conditions and operations on the rollups that this node executes."""
+    evm_bundle: EvmBundle | None = None
+    """Takes the place of `bundle` for Ethereum transactions. Their failure survives a restart."""
+    evm_receipts: tuple[tuple[int, IncludedTransaction], ...] = ()
+    """The block number and receipt of each of those transactions, once they are included."""
+    plaintext_id: Digest | None = None
+    """Set for an encrypted bundle whose plaintext passed the stateless checks (H8)."""
+    is_decrypted: bool = False
+
+    @property
+    def status(self) -> BundleStatus:
+        if self.result is None:
+            return self._get_unordered_status()
+        match self.result.status:
+            case Status.COMMIT:
+                return BundleStatus.COMMITTED
+            case Status.ABORT:
+                return BundleStatus.ABORTED
+            case Status.PENDING:
+                return BundleStatus.PENDING
+            case Status.INADMISSIBLE:
+                if self.dropped is not None and self.dropped.reason in (DropReason.REPLACED, DropReason.EXPIRED):
+                    return BundleStatus(self.dropped.reason.value)
+                return _STATUS_BY_REJECTION.get(self.result.reason, BundleStatus.INADMISSIBLE)
+
+    def _get_unordered_status(self) -> BundleStatus:
+        if self.dropped is not None:
+            return BundleStatus(self.dropped.reason.value)
+        return BundleStatus.UNKNOWN if self.bundle is None and self.evm_bundle is None else BundleStatus.PENDING
+
+
+_STATUS_BY_REJECTION = {
+    Reason.EXPIRED.value: BundleStatus.EXPIRED,
+    Reason.SEQUENCE_USED.value: BundleStatus.REPLACED,
+}

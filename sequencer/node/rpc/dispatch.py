@@ -1,0 +1,96 @@
+"""Run the sequencer's JSON-RPC methods: decode the parameters, call the handler and map exceptions to error codes."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias
+
+from sequencer.api.erc7796 import ConditionLimitError
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import DISCOVER, Method, ParamsT, ResultT
+from sequencer.node.http.cpu_budget import attribute_cpu, wait_for_cpu
+from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.http.jsonrpc import Params
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.http.metrics import RpcMetrics
+from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
+from sequencer.protocol.errors import DecodeError, InvariantViolation, LocalError
+
+_LOG = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CallContext:
+    """The first argument of every handler."""
+
+    backend: RpcBackend
+    limits: RpcLimits
+    charge: Callable[[int], None]
+    """Deducts units from the client's rate limit, or raises `RpcError` with `LIMIT_EXCEEDED`."""
+
+
+@dataclass(frozen=True)
+class Handler(Generic[ParamsT, ResultT]):
+    """A method and the function that implements it."""
+
+    method: Method[ParamsT, ResultT]
+    run: Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+
+
+Handlers: TypeAlias = Mapping[str, Handler[Any, Any]]
+"""The handlers of one endpoint by method name."""
+
+
+class RpcDispatcher:
+    """Runs handlers by method name, and records their latency."""
+
+    def __init__(
+        self, backend: RpcBackend, handlers: Mapping[str, Handler[Any, Any]], limits: RpcLimits, metrics: RpcMetrics
+    ) -> None:
+        self._backend = backend
+        self._handlers = handlers
+        self._limits = limits
+        self._metrics = metrics
+
+    def _describe_unknown(self, method: str) -> str:
+        message = f"unknown method {method[:64]!r}"
+        if method == DISCOVER.name:
+            return f"{message}; it is served at /, and ethereum/execution-apis describes the Ethereum methods"
+        if method.startswith(("eth_sendTransaction", "eth_sign")):
+            return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
+        if method.startswith(("eth_", "net_", "web3_")) and "eth_chainId" not in self._handlers:
+            return f"{message}; Ethereum methods are served at {EVM_PATH_PREFIX}<rollup name>"
+        return message
+
+    async def invoke(self, charge: Callable[[int], None], method: str, params: Params) -> object:
+        """Return the result of a call or raise `RpcError`. An `InvariantViolation` passes through to stop the node."""
+        charge(1)
+        handler = self._handlers.get(method)
+        if handler is None:
+            raise RpcError(ErrorCode.METHOD_NOT_FOUND, self._describe_unknown(method))
+        attribute_cpu(method)
+        await wait_for_cpu()
+        call = CallContext(self._backend, self._limits, charge)
+        try:
+            with self._metrics.call_seconds.labels(method).time():
+                return await handler.run(call, handler.method.read_params(params))
+        except ConditionLimitError as error:
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, str(error), {"limit": "conditions", "path": error.path}) from None
+        except DecodeError as error:
+            raise RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path, "detail": error.reason}) from None
+        except NotExecutedError as error:
+            data = {"reason": "not_executed", "rollup": error.rollup, "executors": error.executors}
+            raise RpcError(ErrorCode.NOT_EXECUTED, str(error), data) from None
+        except HeightNotRetainedError as error:
+            raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "pruned"}) from None
+        except UnavailableError as error:
+            raise RpcError(ErrorCode.UNAVAILABLE, str(error)) from None
+        except (RpcError, InvariantViolation):
+            raise
+        except LocalError as error:
+            raise RpcError(ErrorCode.INVALID_PARAMS, str(error)) from None
+        except Exception as error:
+            _LOG.exception("%s failed", method)  # A bug in one handler must not stop the server.
+            raise RpcError(ErrorCode.INTERNAL_ERROR, f"internal error ({type(error).__name__})") from error

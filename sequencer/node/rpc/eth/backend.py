@@ -1,0 +1,51 @@
+"""The interface between the Ethereum methods and a node. `sequencer.node.rpc.evm_backend` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.protocol.ethereum.block import EvmBlock, Header
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.state.state_tree import StateTree
+
+
+class EvmBackend(Protocol):
+    """The queries about embedded EVM rollups. Any of them may raise `UnavailableError`."""
+
+    def get_head(self, rollup: RollupId) -> Header:
+        """Return the latest block that is on disk. The other queries can be ahead of it."""
+
+    def get_state(self, rollup: RollupId, number: int) -> StateTree | None:
+        """Return the state after a block, or None if it is not retained."""
+
+    async def read_blocks(
+        self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]
+    ) -> tuple[list[EvmBlock], int]:
+        """Return the blocks in a prefix of `numbers` whose Bloom filter is wanted, and the end of that prefix.
+
+        The prefix is empty only if the first block is missing.
+        """
+
+    async def find_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+        """Return the stored block that has this hash or contains a transaction with this hash."""
+
+    async def wait_until_stored(self) -> None:
+        """Wait until the blocks that have been executed so far are on disk."""
+
+    def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
+        """Return the account's lowest nonce that is neither executed nor in the mempool."""
+
+    def get_pending_transaction(self, digest: Digest) -> Transaction | None:
+        """Return a transaction in the mempool, which may be a leg of a bundle."""
+
+    def list_arrivals(self, rollup: RollupId, seen: int | None) -> tuple[list[Digest], int]:
+        """Return the transactions that entered the mempool since a position, and the current position."""
+
+    def make_runner(self) -> EvmRunner:
+        """Return a runner on a hypothetical next block of all rollups."""
+
+    def is_syncing(self) -> bool:
+        """Return whether the node's peers are well ahead of it."""

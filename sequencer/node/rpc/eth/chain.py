@@ -1,0 +1,104 @@
+"""One EVM rollup as clients see it: its blocks up to the latest durable one, and their states.
+
+Every lookup is capped at the head, so a client that has seen a block or receipt also finds it under `latest`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import BlockId, BlockNumber
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
+from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.vm.evm.vm import seal_genesis
+
+
+def make_error(message: str) -> RpcError:
+    """Return an error with the code that geth uses for a request that is well-formed but cannot be served."""
+    return RpcError(ErrorCode.SERVER_ERROR, message)
+
+
+def _accept_all(bloom: int) -> bool:
+    return True
+
+
+class Chain:
+    """Resolves the block numbers, tags and hashes of one rollup. A block that the node lacks raises error 4444."""
+
+    def __init__(self, backend: EvmBackend, genesis: Genesis, rollup: Rollup) -> None:
+        self.backend = backend
+        self.genesis = genesis
+        self.rollup = rollup
+
+    @property
+    def head(self) -> Header:
+        return self.backend.get_head(self.rollup.id)
+
+    @cached_property
+    def _genesis_state(self) -> StateTree:
+        return seal_genesis(build_tree(self.rollup.state), self.rollup, self.genesis)
+
+    def resolve_number(self, block: BlockNumber | None) -> int:
+        """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""
+        if isinstance(block, int):
+            return block
+        return 0 if block == "earliest" else self.head.number
+
+    async def get_block(self, block: BlockId) -> EvmBlock | None:
+        """Return a block, or None if its hash is unknown or its number is in the future."""
+        if isinstance(block, bytes):
+            known = (self._derive_block(number) for number in (self.head.number, 0))
+            found = next((each for each in known if each and each.hash == block), None) or await self.find_block(block)
+            return found if found and found.hash == block else None
+        number = self.resolve_number(block)
+        if number > self.head.number:
+            return None
+        blocks, _ = await self.read_blocks(range(number, number + 1))
+        return blocks[0]
+
+    async def find_block(self, digest: Digest) -> EvmBlock | None:
+        """Return the block that has this hash or contains a transaction with this hash."""
+        found = await self.backend.find_block(self.rollup.id, digest)
+        return found if found and found.header.number <= self.head.number else None
+
+    async def read_blocks(
+        self, numbers: range, is_wanted: Callable[[int], bool] = _accept_all
+    ) -> tuple[list[EvmBlock], int]:
+        """Return the wanted blocks in a non-empty prefix of `numbers`, which must exist, and the end of that prefix."""
+        if derived := self._derive_block(numbers.start):
+            return [derived] if is_wanted(0) else [], numbers.start + 1
+        blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
+        if end == numbers.start:
+            message = f"pruned history unavailable: this node does not have block {end}; use one with longer retention"
+            raise RpcError(ErrorCode.PRUNED_HISTORY, message)
+        return blocks, end
+
+    def _derive_block(self, number: int) -> EvmBlock | None:
+        """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
+        state = self._get_retained_state(number)
+        if state is None or (header := read_head(state)).transactions_root != EMPTY_LIST_ROOT:
+            return None
+        return EvmBlock(self.rollup.id, header.to_bytes(), ())
+
+    def _get_retained_state(self, number: int) -> StateTree | None:
+        return self._genesis_state if number == 0 else self.backend.get_state(self.rollup.id, number)
+
+    async def get_state(self, block: BlockId | None) -> StateTree:
+        """Return the state after a block, or raise `RpcError` with geth's message."""
+        if isinstance(block, bytes):
+            found = self.head if block == self.head.hash else (sealed := await self.get_block(block)) and sealed.header
+            if not found:
+                raise make_error("header for hash not found")
+            block = found.number
+        number = self.resolve_number(block)
+        if number > self.head.number:
+            raise make_error("header not found")
+        if (state := self._get_retained_state(number)) is None:
+            raise make_error(f"historical state of block {number} is not available; only recent states are kept")
+        return state

@@ -1,0 +1,114 @@
+"""The method table of one EVM rollup."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeAlias
+
+from msgspec import Struct
+
+from sequencer import __version__
+from sequencer.api import ethereum as api
+from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, Method, NoParams
+from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.dispatch import CallContext, Handler
+from sequencer.node.rpc.eth import calls, logs, queries, simulation, submission
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.filters import FilterTable
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.block import BASE_FEE, COINBASE
+from sequencer.protocol.ethereum.hashing import keccak
+
+_Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
+
+
+class Endpoint:
+    """The handlers and filters at `/evm/<name>`."""
+
+    def __init__(self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, slots: calls.ExecutionSlots) -> None:
+        self.node = node
+        self.filters = filters = FilterTable()
+        self._chain = Chain(backend, node.genesis, rollup)
+        constants = {
+            "web3_clientVersion": f"sequencer/v{__version__}",
+            "net_version": str(rollup.chain_id),
+            "net_listening": True,
+            "eth_chainId": hex(rollup.chain_id),
+            "eth_accounts": (),
+            "eth_coinbase": COINBASE,
+            "eth_gasPrice": hex(BASE_FEE),
+            "eth_maxPriorityFeePerGas": "0x0",  # Blocks are not ordered by fee.
+            "eth_blobBaseFee": "0x1",
+        }
+        self.handlers = self.bind(
+            *[(name, NoParams, partial(_get_constant, value)) for name, value in constants.items()],
+            ("web3_sha3", api.DataParams, _hash_data),
+            ("net_peerCount", NoParams, self._count_peers),
+            ("eth_syncing", NoParams, queries.get_sync_state),
+            ("eth_blockNumber", NoParams, queries.get_block_number),
+            ("eth_feeHistory", api.FeeHistoryParams, queries.get_fee_history),
+            ("eth_getBalance", api.AccountParams, queries.get_balance),
+            ("eth_getTransactionCount", api.AccountParams, queries.get_nonce),
+            ("eth_getCode", api.AccountParams, queries.get_code),
+            ("eth_getStorageAt", api.StorageParams, queries.get_storage),
+            ("eth_getBlockByNumber", api.BlockParams, queries.get_block),
+            ("eth_getBlockByHash", api.BlockParams, queries.get_block),
+            ("eth_getBlockReceipts", api.BlockParams, queries.get_block_receipts),
+            ("eth_getBlockTransactionCountByNumber", api.BlockParams, queries.count_transactions),
+            ("eth_getBlockTransactionCountByHash", api.BlockParams, queries.count_transactions),
+            ("eth_getUncleCountByBlockNumber", api.BlockParams, queries.count_uncles),
+            ("eth_getUncleCountByBlockHash", api.BlockParams, queries.count_uncles),
+            ("eth_getTransactionByBlockNumberAndIndex", api.IndexParams, queries.get_transaction_at),
+            ("eth_getTransactionByBlockHashAndIndex", api.IndexParams, queries.get_transaction_at),
+            ("eth_getTransactionByHash", api.HashParams, queries.get_transaction),
+            ("eth_getRawTransactionByHash", api.HashParams, queries.get_raw_transaction),
+            ("eth_getTransactionReceipt", api.HashParams, queries.get_receipt),
+            ("eth_call", api.CallParams, partial(calls.call, slots)),
+            ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
+            ("eth_sendRawTransaction", api.DataParams, partial(submission.send_transaction, node)),
+            ("eth_sendRawTransactionConditional", api.ConditionalParams, partial(submission.send_conditional, node)),
+            ("eth_getLogs", api.LogParams, logs.get_logs),
+            ("eth_newFilter", api.LogParams, filters.watch_logs),
+            ("eth_newBlockFilter", NoParams, filters.watch_blocks),
+            ("eth_newPendingTransactionFilter", api.PendingFilterParams, filters.watch_pending),
+            ("eth_getFilterChanges", api.FilterParams, filters.get_changes),
+            ("eth_getFilterLogs", api.FilterParams, filters.get_logs),
+            ("eth_uninstallFilter", api.FilterParams, filters.uninstall),
+        )
+        network_methods: list[tuple[Method[Any, Any], _Function]] = [
+            (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),
+            (SEND_RAW_BUNDLE, partial(submission.send_bundle, node)),
+            (SIMULATE_RAW_BUNDLE, partial(simulation.simulate_bundle, slots)),
+            (GET_RAW_BUNDLE, partial(submission.get_bundle, node)),
+        ]
+        self.network_handlers = {each.name: Handler(each, partial(self._run, run)) for each, run in network_methods}
+        """The methods that do not depend on the rollup. The node's root endpoint has them too."""
+        self.handlers |= self.network_handlers
+
+    def bind(self, *methods: tuple[str, type[Struct], _Function]) -> dict[str, Handler[Any, Any]]:
+        """Return a handler for each method name, parameter struct and function."""
+        return {name: Handler(Method(name, params, object), partial(self._run, run)) for name, params, run in methods}
+
+    async def _run(self, function: _Function, call: CallContext, params: Struct) -> object:
+        return await function(self._chain, params)
+
+    async def _count_peers(self, chain: Chain, params: NoParams) -> str:
+        return hex((await self.node.get_status()).peers)
+
+
+def make_endpoints(node: RpcBackend, backend: EvmBackend) -> dict[str, Endpoint]:
+    """Return the endpoint of each embedded EVM rollup by its path."""
+    genesis, slots = node.genesis, calls.ExecutionSlots()
+    rollups = map(genesis.get_rollup, genesis.item_rules.evm_rollups.values())
+    return {EVM_PATH_PREFIX + rollup.name: Endpoint(node, backend, rollup, slots) for rollup in rollups}
+
+
+async def _get_constant(value: object, chain: Chain, params: NoParams) -> object:
+    return value
+
+
+async def _hash_data(chain: Chain, params: api.DataParams) -> bytes:
+    return keccak(params.data)

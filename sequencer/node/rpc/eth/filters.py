@@ -1,0 +1,181 @@
+"""Filters, which report what has happened since their last poll. A subscription is a filter that the server polls.
+
+A filter stores only a position in the chain, so nothing accumulates for a client that stops polling. Blocks are final,
+so no log is ever reported as removed.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import NoParams
+from sequencer.node.http.cpu_budget import cpu_checkpoint, get_client
+from sequencer.node.http.limits import FairPool
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.logs import MAX_BLOCK_RANGE, LogMatcher, get_logs, search_logs
+from sequencer.node.rpc.eth.objects import Json
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import Header
+
+FILTER_IDLE_SECONDS = 300.0
+"""A filter that is not polled for this long is removed, as in geth."""
+FILTER_UNITS = 32
+MAX_FILTER_UNITS = 32_768
+"""The capacity for filters and subscriptions. Each takes `FILTER_UNITS`, and one unit per address and topic."""
+MAX_HEADERS_PER_POLL = 1_024
+
+
+class Cursor(Protocol):
+    """A position in a stream of events."""
+
+    units: int
+
+    async def poll(self) -> Sequence[object]:
+        """Return a bounded number of further events. If the call fails or is cancelled, the position stays."""
+
+
+class BlockCursor:
+    """Reports each new block."""
+
+    units = FILTER_UNITS
+
+    def __init__(self, chain: Chain, describe: Callable[[Header], object]) -> None:
+        self._chain = chain
+        self._describe = describe
+        self._next = chain.head.number + 1
+
+    async def poll(self) -> Sequence[object]:
+        start, stop = self._next, min(self._chain.head.number + 1, self._next + MAX_HEADERS_PER_POLL)
+        events: list[object] = []
+        while start < stop:
+            await cpu_checkpoint()
+            blocks, start = await self._chain.read_blocks(range(start, stop))
+            events += [self._describe(block.header) for block in blocks]
+        self._next = start
+        return events
+
+
+class LogCursor:
+    """Reports the matching logs of new blocks. As in geth, the range only restricts which new blocks count."""
+
+    def __init__(self, chain: Chain, criteria: api.LogCriteria) -> None:
+        if criteria.block_hash is not None:
+            raise DecodeError("$.filter.blockHash", "cannot be watched; use eth_getLogs")
+        first = criteria.from_block if isinstance(criteria.from_block, int) else 0
+        self._last = criteria.to_block if isinstance(criteria.to_block, int) else 2**63
+        if first > self._last:
+            raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
+        self.criteria = criteria
+        self._chain = chain
+        self._matcher = LogMatcher(criteria)
+        self._next = max(chain.head.number + 1, first)
+        self.units = FILTER_UNITS + self._matcher.size
+
+    async def poll(self) -> Sequence[object]:
+        stop = min(self._chain.head.number, self._last, self._next + MAX_BLOCK_RANGE) + 1
+        logs, self._next = await search_logs(self._chain, self._matcher, range(self._next, stop))
+        return logs
+
+
+class PendingCursor:
+    """Reports the hashes of the transactions that enter this node's mempool."""
+
+    units = FILTER_UNITS
+
+    def __init__(self, chain: Chain) -> None:
+        self._chain = chain
+        _, self._seen = chain.backend.list_arrivals(chain.rollup.id, None)
+
+    async def poll(self) -> Sequence[object]:
+        hashes, self._seen = self._chain.backend.list_arrivals(self._chain.rollup.id, self._seen)
+        return hashes
+
+
+@dataclass(eq=False)
+class Filter:
+    """A cursor that holds part of a `FairPool`, which calls `abort` to give its place to another client."""
+
+    cursor: Cursor
+    abort: Callable[[], None]
+    client: str = field(default_factory=get_client)
+    polled_at: float = field(default_factory=trio.current_time)
+    lock: trio.Lock = field(default_factory=trio.Lock)
+
+    def reserve(self, pool: FairPool) -> None:
+        """Take a place in the pool, or raise `RpcError`."""
+        if not pool.try_hold(self, self.cursor.units):
+            message = "too many filters and subscriptions; remove those that are no longer needed"
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "filters"})
+
+
+def make_filter_id() -> int:
+    """Return an id that other clients cannot guess. It has 32 hex digits, which some libraries rely on."""
+    return 1 << 127 | secrets.randbits(127)
+
+
+class FilterTable:
+    """The polled filters of one rollup, and the methods that use them."""
+
+    def __init__(self) -> None:
+        self.pool = FairPool(MAX_FILTER_UNITS)
+        """Shared with the rollup's subscriptions."""
+        self._filters: dict[int, Filter] = {}
+
+    def remove_idle(self) -> None:
+        """Free the places of expired filters."""
+        cutoff = trio.current_time() - FILTER_IDLE_SECONDS
+        for filter_id in [key for key, each in self._filters.items() if each.polled_at <= cutoff]:
+            self._remove(filter_id)
+
+    def _add(self, cursor: Cursor) -> str:
+        self.remove_idle()
+        filter_id = make_filter_id()
+        added = Filter(cursor, lambda: self._remove(filter_id))
+        added.reserve(self.pool)
+        self._filters[filter_id] = added
+        return hex(filter_id)
+
+    def _remove(self, filter_id: int) -> None:
+        self.pool.release(self._filters.pop(filter_id))
+
+    def _get(self, filter_id: int) -> Filter:
+        self.remove_idle()
+        if (found := self._filters.get(filter_id)) is None:
+            raise make_error("filter not found")
+        found.polled_at = trio.current_time()
+        return found
+
+    async def watch_logs(self, chain: Chain, params: api.LogParams) -> str:
+        return self._add(LogCursor(chain, params.filter))
+
+    async def watch_blocks(self, chain: Chain, params: NoParams) -> str:
+        return self._add(BlockCursor(chain, lambda header: header.hash))
+
+    async def watch_pending(self, chain: Chain, params: api.PendingFilterParams) -> str:
+        if params.hydrated:
+            raise DecodeError("$.hydrated", "is not supported; pass the hashes to eth_getTransactionByHash")
+        return self._add(PendingCursor(chain))
+
+    async def get_changes(self, chain: Chain, params: api.FilterParams) -> Sequence[object]:
+        found = self._get(params.id)
+        async with found.lock:
+            return await found.cursor.poll()
+
+    async def get_logs(self, chain: Chain, params: api.FilterParams) -> list[Json]:
+        cursor = self._get(params.id).cursor
+        if not isinstance(cursor, LogCursor):
+            raise make_error("filter not found")
+        return await get_logs(chain, api.LogParams(cursor.criteria))
+
+    async def uninstall(self, chain: Chain, params: api.FilterParams) -> bool:
+        self.remove_idle()
+        if is_known := params.id in self._filters:
+            self._remove(params.id)
+        return is_known

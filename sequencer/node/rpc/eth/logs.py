@@ -1,0 +1,88 @@
+"""The search for logs, which serves `eth_getLogs`, filters and subscriptions."""
+
+from __future__ import annotations
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import Log, compute_bloom_bits
+
+MAX_BLOCK_RANGE = 100_000
+MAX_RESULT_BYTES = 4 << 20
+"""The estimated size of the JSON at which a search stops. It is about 6,000 token transfers."""
+MAX_BLOOM_ALTERNATIVES = 128
+"""Hashing more alternatives would take long, and most Bloom filters would match one of them anyway."""
+_LOG_JSON_BYTES = 600
+
+
+class LogMatcher:
+    """Matches logs against the addresses and topics of a filter object."""
+
+    def __init__(self, criteria: api.LogCriteria) -> None:
+        self._alternatives = [each or frozenset() for each in (criteria.address, *(criteria.topics or ()))]
+        selective = [values for values in self._alternatives if 0 < len(values) <= MAX_BLOOM_ALTERNATIVES]
+        self._bloom_bits = [[compute_bloom_bits(value) for value in values] for values in selective]
+        self.size = sum(map(len, self._alternatives))
+        """The number of addresses and topics."""
+
+    def may_match(self, bloom: int) -> bool:
+        """Return whether a block with this Bloom filter can contain a match."""
+        return bloom != 0 and all(any(bloom & bits == bits for bits in options) for options in self._bloom_bits)
+
+    def matches(self, log: Log) -> bool:
+        values = (log.address, *log.topics)
+        pairs = zip(values, self._alternatives, strict=False)
+        return len(values) >= len(self._alternatives) and all(not wanted or each in wanted for each, wanted in pairs)
+
+    def collect(self, formatter: BlockFormatter) -> tuple[list[Json], int]:
+        """Return a block's matching logs and their estimated size in JSON."""
+        found, size = list[Json](), 0
+        for index, included in enumerate(formatter.block.transactions):
+            if logs := [(offset, log) for offset, log in enumerate(included.logs) if self.matches(log)]:
+                found += formatter.format_logs(index, logs)
+                size += sum(_LOG_JSON_BYTES + 2 * len(log.data) for _, log in logs)
+        return found, size
+
+
+async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
+    """Return the matches in a prefix of whole blocks, and the end of that prefix. Only the size limit shortens it."""
+    found: list[Json] = []
+    start, size = numbers.start, 0
+    while start < numbers.stop:
+        await cpu_checkpoint()
+        blocks, start = await chain.read_blocks(range(start, numbers.stop), matcher.may_match)
+        for block in blocks:
+            await cpu_checkpoint()
+            logs, added = await run_on_block(block, matcher.collect)
+            found += logs
+            size += added
+            if size > MAX_RESULT_BYTES:
+                return found, block.header.number + 1
+    return found, start
+
+
+async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
+    """Return all matching logs, or an error if the range is too wide, has too many, or is partly pruned."""
+    criteria, matcher = params.filter, LogMatcher(params.filter)
+    if criteria.block_hash is not None:
+        if (criteria.from_block, criteria.to_block) != (None, None):
+            raise DecodeError("$.filter", "cannot specify both blockHash and fromBlock/toBlock")
+        if (block := await chain.get_block(criteria.block_hash)) is None:
+            raise make_error("unknown block")
+        return (await run_on_block(block, matcher.collect))[0]
+    first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
+    if first > last and isinstance(criteria.to_block, int):
+        raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
+    if last > chain.head.number:
+        raise DecodeError("$.filter.toBlock", f"block range extends beyond current head block {chain.head.number}")
+    if last - first >= MAX_BLOCK_RANGE:
+        message = f"exceed maximum block range: {MAX_BLOCK_RANGE}"
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
+    found, end = await search_logs(chain, matcher, range(first, last + 1))
+    if end <= last:
+        message = f"query returned more than {len(found) - 1} results; try the block range [{first:#x}, {end - 1:#x}]"
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "results"})
+    return found

@@ -1,0 +1,153 @@
+"""The JSON form of blocks, transactions, receipts and logs, as ethereum/execution-apis defines it.
+
+Integers are converted to quantities here. Bytes stay as they are, because the JSON encoder writes them as hex.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TypeAlias, TypeVar
+
+from sequencer.api.ethereum import LogFields
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.block import BASE_FEE, BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
+from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, LEGACY, Transaction, decode_transaction
+
+MAX_INLINE_OBJECTS = 128
+"""The number of a block's transactions and logs that can be formatted in a few milliseconds."""
+
+Json: TypeAlias = dict[str, object]
+_T = TypeVar("_T")
+
+
+async def run_on_block(block: EvmBlock, work: Callable[[BlockFormatter], _T]) -> _T:
+    """Format parts of a block. A block can have 40,000 logs, so a large one is handled in a worker thread."""
+    if sum(1 + len(included.logs) for included in block.transactions) <= MAX_INLINE_OBJECTS:
+        return work(BlockFormatter(block))
+    return await run_metered_thread(lambda: work(BlockFormatter(block)))
+
+
+def format_header(header: Header) -> Json:
+    """Return a header, which is also the notification of `newHeads`."""
+    return {
+        "hash": header.hash,
+        "parentHash": header.parent_hash,
+        "sha3Uncles": header.uncles_hash,
+        "miner": header.coinbase,
+        "stateRoot": header.state_root,
+        "transactionsRoot": header.transactions_root,
+        "receiptsRoot": header.receipts_root,
+        "logsBloom": header.logs_bloom,
+        "difficulty": hex(header.difficulty),
+        "number": hex(header.number),
+        "gasLimit": hex(header.gas_limit),
+        "gasUsed": hex(header.gas_used),
+        "timestamp": hex(header.timestamp),
+        "extraData": header.extra_data,
+        "mixHash": header.prev_randao,
+        "nonce": header.nonce,
+        "baseFeePerGas": hex(header.base_fee_per_gas),
+        "withdrawalsRoot": header.withdrawals_root,
+        "blobGasUsed": hex(header.blob_gas_used),
+        "excessBlobGas": hex(header.excess_blob_gas),
+        "parentBeaconBlockRoot": header.parent_beacon_block_root,
+    }
+
+
+def format_transaction(transaction: Transaction) -> Json:
+    """Return a transaction that is in no block yet."""
+    fields: Json = {
+        "blockHash": None,
+        "blockNumber": None,
+        "blockTimestamp": None,
+        "transactionIndex": None,
+        "hash": transaction.hash,
+        "type": hex(transaction.type),
+        "chainId": hex(transaction.chain_id or 0),
+        "from": transaction.sender,
+        "to": transaction.to or None,
+        "nonce": hex(transaction.nonce),
+        "gas": hex(transaction.gas),
+        "gasPrice": hex(transaction.get_gas_price(BASE_FEE)),
+        "value": hex(transaction.value),
+        "input": transaction.data,
+        "v": hex(transaction.v),
+        "r": hex(transaction.r),
+        "s": hex(transaction.s),
+    }
+    if transaction.type != LEGACY:
+        fields["yParity"] = hex(transaction.v)
+        fields["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
+    if transaction.type == DYNAMIC_FEE:
+        fields["maxFeePerGas"] = hex(transaction.max_fee_per_gas)
+        fields["maxPriorityFeePerGas"] = hex(transaction.max_priority_fee_per_gas)
+    return fields
+
+
+def format_log(log: Log) -> LogFields:
+    """Return a log without its position."""
+    return {"address": log.address, "topics": log.topics, "data": log.data}
+
+
+class BlockFormatter:
+    """Formats one block and its contents. Transactions are addressed by their index."""
+
+    def __init__(self, block: EvmBlock) -> None:
+        self.block = block
+        self.indices = range(len(block.transactions))
+        header = block.header
+        self._position = {"blockHash": block.hash, "blockNumber": hex(header.number)}
+        self._timestamp = hex(header.timestamp)
+        self._first_logs, self._cumulative_gas = [0], [0]
+        for included in block.transactions:
+            self._first_logs.append(self._first_logs[-1] + len(included.logs))
+            self._cumulative_gas.append(self._cumulative_gas[-1] + included.gas_used)
+
+    def format_block(self, is_hydrated: bool) -> Json:
+        """Return the block with its whole transactions or their hashes."""
+        transactions = [
+            self.format_transaction(i) if is_hydrated else self.block.transactions[i].hash for i in self.indices
+        ]
+        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self.block.transactions)
+        size = len(rlp.join((self.block.encoded_header, body, rlp.encode(()), rlp.encode(()))))
+        fields = {"size": hex(size), "transactions": transactions, "uncles": [], "withdrawals": []}
+        return format_header(self.block.header) | fields
+
+    def decode(self, index: int) -> Transaction:
+        included = self.block.transactions[index]
+        return decode_transaction(included.raw, included.sender)
+
+    def format_transaction(self, index: int) -> Json:
+        position = {**self._position, "blockTimestamp": self._timestamp, "transactionIndex": hex(index)}
+        return format_transaction(self.decode(index)) | position
+
+    def format_receipt(self, index: int) -> Json:
+        included, transaction = self.block.transactions[index], self.decode(index)
+        return {
+            **self._position,
+            "transactionHash": transaction.hash,
+            "transactionIndex": hex(index),
+            "type": hex(transaction.type),
+            "from": transaction.sender,
+            "to": transaction.to or None,
+            "contractAddress": transaction.created_address,
+            "status": hex(included.is_success),
+            "gasUsed": hex(included.gas_used),
+            "cumulativeGasUsed": hex(self._cumulative_gas[index + 1]),
+            "effectiveGasPrice": hex(transaction.get_gas_price(BASE_FEE)),
+            "logs": list(self.format_logs(index, list(enumerate(included.logs)))),
+            "logsBloom": compute_bloom(included.logs).to_bytes(BLOOM_BYTES),
+        }
+
+    def format_logs(self, index: int, logs: list[tuple[int, Log]]) -> Iterator[Json]:
+        """Yield some logs of one transaction, which are given with their indices in that transaction."""
+        position = {
+            **self._position,
+            "blockTimestamp": self._timestamp,
+            "transactionHash": self.block.transactions[index].hash,
+            "transactionIndex": hex(index),
+            "removed": False,
+        }
+        for offset, log in logs:
+            yield {**format_log(log), **position, "logIndex": hex(self._first_logs[index] + offset)}

@@ -1,0 +1,153 @@
+"""The Ethereum methods that read accounts, blocks, transactions, receipts and fees. Unknown objects are null."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from functools import partial
+from itertools import accumulate
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import NoParams
+from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import BASE_FEE, EvmBlock
+from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
+from sequencer.protocol.ethereum.transaction import Transaction
+
+MAX_FEE_HISTORY_BLOCKS = 128
+
+
+async def get_block_number(chain: Chain, params: NoParams) -> str:
+    """Return the number of the latest durable block."""
+    return hex(chain.head.number)
+
+
+async def get_sync_state(chain: Chain, params: NoParams) -> Json | bool:
+    """Return false unless the node is catching up. It cannot know how many EVM blocks it is missing."""
+    number = hex(chain.head.number)
+    return chain.backend.is_syncing() and {"startingBlock": "0x0", "currentBlock": number, "highestBlock": number}
+
+
+async def get_balance(chain: Chain, params: api.AccountParams) -> str:
+    """Return an account's balance in wei."""
+    return hex(read_account(await chain.get_state(params.block), params.address).balance)
+
+
+async def get_nonce(chain: Chain, params: api.AccountParams) -> str:
+    """Return an account's nonce. The tag `pending` also counts its gapless transactions in the mempool."""
+    if params.block == "pending":
+        return hex(chain.backend.get_pending_nonce(chain.rollup.id, params.address))
+    return hex(read_account(await chain.get_state(params.block), params.address).nonce)
+
+
+async def get_code(chain: Chain, params: api.AccountParams) -> bytes:
+    """Return an account's code."""
+    state = await chain.get_state(params.block)
+    return read_code(state, read_account(state, params.address).code_hash)
+
+
+async def get_storage(chain: Chain, params: api.StorageParams) -> bytes:
+    """Return the 32 bytes of a storage slot."""
+    return read_storage(await chain.get_state(params.block), params.address, params.slot).to_bytes(32)
+
+
+async def get_block(chain: Chain, params: api.BlockParams) -> Json | None:
+    """Return a block by number or hash."""
+    block = await chain.get_block(params.block)
+    return None if block is None else await run_on_block(block, lambda each: each.format_block(bool(params.hydrated)))
+
+
+async def get_block_receipts(chain: Chain, params: api.BlockParams) -> list[Json] | None:
+    """Return all receipts of a block."""
+    block = await chain.get_block(params.block)
+    return None if block is None else await run_on_block(block, lambda each: [*map(each.format_receipt, each.indices)])
+
+
+async def count_transactions(chain: Chain, params: api.BlockParams) -> str | None:
+    """Return the number of transactions in a block."""
+    block = await chain.get_block(params.block)
+    return None if block is None else hex(len(block.transactions))
+
+
+async def count_uncles(chain: Chain, params: api.BlockParams) -> str | None:
+    """Return zero for a block that exists."""
+    return None if await chain.get_block(params.block) is None else "0x0"
+
+
+async def get_transaction_at(chain: Chain, params: api.IndexParams) -> Json | None:
+    """Return a transaction by its block and index."""
+    block = await chain.get_block(params.block)
+    if block is None or params.index >= len(block.transactions):
+        return None
+    return BlockFormatter(block).format_transaction(params.index)
+
+
+async def get_transaction(chain: Chain, params: api.HashParams) -> Json | None:
+    """Return a pending or included transaction by its hash."""
+    found = await _find_transaction(chain, params.hash)
+    if isinstance(found, Transaction):
+        return format_transaction(found)
+    return None if found is None else BlockFormatter(found[0]).format_transaction(found[1])
+
+
+async def get_raw_transaction(chain: Chain, params: api.HashParams) -> bytes | None:
+    """Return the signed bytes of a pending or included transaction."""
+    found = await _find_transaction(chain, params.hash)
+    if isinstance(found, Transaction):
+        return found.raw
+    return None if found is None else found[0].transactions[found[1]].raw
+
+
+async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
+    """Return the receipt of an included transaction."""
+    found = await _find_transaction(chain, params.hash)
+    if found is None or isinstance(found, Transaction):
+        return None
+    block, index = found
+    return await run_on_block(block, lambda each: each.format_receipt(index))
+
+
+async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
+    """Return a transaction from the mempool, or its block and index."""
+    if (pending := chain.backend.get_pending_transaction(digest)) is not None:
+        return pending if pending.chain_id == chain.rollup.chain_id else None
+    await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
+    block = await chain.find_block(digest)
+    return None if block is None or (index := block.find_transaction(digest)) is None else (block, index)
+
+
+async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
+    """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
+    newest, percentiles = chain.resolve_number(params.newest), params.percentiles
+    if newest > chain.head.number:
+        raise make_error(f"request beyond head block: requested {newest}, head {chain.head.number}")
+    if percentiles and list(percentiles) != sorted(percentiles):
+        raise DecodeError("$.percentiles", "must be in ascending order")
+    ratios, rewards = list[float](), list[list[str]]()
+    for number in range(newest, max(newest - min(params.count, MAX_FEE_HISTORY_BLOCKS), -1), -1):
+        await cpu_checkpoint()
+        try:
+            (block,), _ = await chain.read_blocks(range(number, number + 1))
+        except RpcError as error:
+            if error.code is not ErrorCode.PRUNED_HISTORY or not ratios:
+                raise
+            break
+        ratios.insert(0, block.header.gas_used / block.header.gas_limit)
+        if percentiles:
+            rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
+    fees = [hex(BASE_FEE)] * (len(ratios) + 1)
+    history: Json = {"oldestBlock": hex(newest + 1 - len(ratios)), "baseFeePerGas": fees, "gasUsedRatio": ratios}
+    return history | {"reward": rewards} if percentiles else history
+
+
+def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
+    """Return the priority fees at percentiles of the block's gas."""
+    tips = sorted(
+        (formatter.decode(index).get_gas_price(BASE_FEE) - BASE_FEE, included.gas_used)
+        for index, included in enumerate(formatter.block.transactions)
+    ) or [(0, 0)]
+    totals = list(accumulate(gas for _, gas in tips))
+    return [hex(tips[bisect_left(totals, int(totals[-1] * percentile / 100))][0]) for percentile in percentiles]

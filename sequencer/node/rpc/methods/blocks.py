@@ -1,0 +1,157 @@
+"""Handlers of `seq_getBlock` and `seq_getBlocks`, and the conversion of stored blocks to API structs.
+
+A response includes every Merkle leaf and the encoded commitment (the block's roots), so that a client can recompute
+the roots and check them against a certificate signed by a quorum of validators.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NoReturn
+
+from msgspec.structs import replace
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import BlockParams, BlocksParams
+from sequencer.api.transactions import get_rollup_name
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Height
+from sequencer.protocol.results.executed import ExecutedBlock
+
+BLOCKS_PER_READ = 10
+"""Blocks per store read. Other tasks run between reads."""
+
+STATUS_NAMES: Mapping[Status, results.ItemStatus] = {
+    Status.COMMIT: "committed",
+    Status.ABORT: "aborted",
+    Status.INADMISSIBLE: "inadmissible",
+    Status.PENDING: "pending",
+}
+
+
+async def get_block(call: CallContext, params: BlockParams) -> results.BlockResponse:
+    """Return one block, by default the latest."""
+    height = params.height or (await call.backend.get_status()).height
+    records = await call.backend.get_blocks(height, height + 1)
+    if not records:
+        await raise_not_found(call, height)
+    block = make_block_response(records[0], call.backend.genesis)
+    return replace(block, items=await call.backend.get_items(height)) if params.items else block
+
+
+async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksResponse:
+    """Return a page of consecutive blocks and the latest certificate."""
+    page_end = params.start + results.MAX_BLOCKS_PER_QUERY
+    until = page_end if params.until is None else min(params.until, page_end)
+    blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
+    status = await call.backend.get_status()
+    if not blocks and status.oldest_height > params.start:
+        await raise_not_found(call, params.start)
+    certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
+    return results.BlocksResponse(tuple(blocks), params.start + len(blocks), make_certificate_info(certificate))
+
+
+async def _read_page(call: CallContext, start: Height, until: Height, with_items: bool) -> list[results.BlockResponse]:
+    """Read blocks up to `until`, the first missing height or the response size limit."""
+    blocks = []
+    size = 0
+    for height in range(start, until, BLOCKS_PER_READ):
+        count = min(BLOCKS_PER_READ, until - height)
+        records = await call.backend.get_blocks(height, height + count)
+        for record in records:
+            block = make_block_response(record, call.backend.genesis)
+            if with_items:
+                items = await call.backend.get_items(block.height) if block.results else ()
+                block = replace(block, items=items)
+                size += sum(8 + 2 * len(item) for item in items or ())
+            blocks.append(block)
+            size += _estimate_json_bytes(record.block)
+            if size > call.limits.max_response_bytes:
+                return blocks
+        if len(records) < count:
+            break
+    return blocks
+
+
+def _estimate_json_bytes(block: ExecutedBlock) -> int:
+    leaves = sum(64 + 2 * len(leaf) for entry in block.namespaces for leaf in entry.leaves)
+    return 4_096 + leaves + 320 * len(block.results) + 320 * len(block.outcomes)
+
+
+async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
+    """Raise `NOT_FOUND` for a height that the node does not have, with the reason `pruned` or `future`."""
+    status = await call.backend.get_status()
+    pruned = f"has been pruned; the oldest height kept is {status.oldest_height}"
+    reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", pruned)
+    data = {"reason": reason, "oldest_height": status.oldest_height, "height": status.height}
+    raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
+
+
+def make_block_response(record: BlockRecord, genesis: Genesis) -> results.BlockResponse:
+    """Convert a stored block to its API form, without the bytes of its items."""
+    block, header = record.block, record.block.header
+    return results.BlockResponse(
+        height=header.height,
+        view=header.view,
+        epoch=header.epoch,
+        digest=header.digest,
+        parent_digest=header.parent_digest,
+        time_ms=header.time_ms,
+        header=encode(header),
+        commitment=_make_commitment_info(block.commitment),
+        is_checkpoint=block.is_checkpoint,
+        certificate=make_certificate_info(record.certificate),
+        rollups=tuple(_make_namespace_infos(block, genesis)),
+        results=tuple(
+            results.ItemResultInfo(item.index, item.item_id, STATUS_NAMES[item.status], item.reason, Amount(item.fee))
+            for item in block.results
+        ),
+        outcomes=tuple(
+            results.OutcomeInfo(leaf.bundle_id, "COMMIT" if leaf.status is Status.COMMIT else "ABORT", leaf.reason)
+            for leaf in block.outcomes
+        ),
+        plaintext_count=len(block.plaintexts),
+    )
+
+
+def make_certificate_info(certificate: CommitmentCertificate | None) -> results.CertificateInfo | None:
+    """Convert a certificate, if there is one, to its API form."""
+    if certificate is None:
+        return None
+    return results.CertificateInfo(encode(certificate), certificate.height, certificate.digest, certificate.signers)
+
+
+def _make_commitment_info(commitment: Commitment) -> results.CommitmentInfo:
+    return results.CommitmentInfo(
+        bytes=encode(commitment),
+        digest=commitment.digest,
+        parent=commitment.parent,
+        validators_hash=commitment.validators_hash,
+        batch_root=commitment.batch_root,
+        pending_root=commitment.pending_root,
+        outcome_root=commitment.outcome_root,
+        exec_root=commitment.exec_root,
+    )
+
+
+def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[results.NamespaceInfo]:
+    leaves = {entry.namespace: entry.leaves for entry in block.namespaces}
+    entries = {entry.namespace: entry for entry in block.exec_entries}
+    for namespace in sorted(leaves.keys() | entries.keys()):
+        entry = entries.get(namespace)
+        yield results.NamespaceInfo(
+            id=namespace,
+            rollup=get_rollup_name(genesis, namespace),
+            leaves=leaves.get(namespace, ()),
+            resolved_height=entry.resolved_height if entry else None,
+            state_root=entry.state_root if entry else None,
+            receipt_root=entry.receipt_root if entry else None,
+            outbox_root=entry.outbox_root if entry else None,
+        )

@@ -1,0 +1,46 @@
+"""The handler of `seq_bridgeStatus`, and the finality of receipts (B3)."""
+
+from __future__ import annotations
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import NoParams
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items import inbox
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height
+from sequencer.protocol.results.proofs import Receipt
+
+
+async def get_bridge_status(call: CallContext, params: NoParams) -> results.BridgeStatusResponse:
+    """Return what the log has learned from the L1, and the state of this node's own L1 connection."""
+    if (l1 := call.backend.genesis.l1) is None:
+        raise RpcError(ErrorCode.UNSUPPORTED, "this network has no L1; create one with `sequencer devnet --l1 anvil`")
+    reading = await call.backend.get_state(SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY, None)
+    return results.BridgeStatusResponse(
+        l1_chain_id=l1.chain_id,
+        contract=l1.contract,
+        height=reading.height,
+        inbox_count=await _read_amount(call, inbox.INBOX_COUNT_KEY, reading.height),
+        inbox_hash=reading.value if isinstance(reading.value, bytes) else ZERO_DIGEST,
+        ether_deposited=Amount(await _read_amount(call, inbox.ETHER_DEPOSITED_KEY, reading.height)),
+        anchored_epochs=await _read_amount(call, inbox.ANCHORED_EPOCHS_KEY, reading.height),
+        anchored_height=await _read_amount(call, inbox.ANCHORED_HEIGHT_KEY, reading.height),
+        is_frozen=bool(await _read_amount(call, inbox.BRIDGE_FROZEN_KEY, reading.height)),
+        reader=call.backend.get_l1_reader_status(),
+    )
+
+
+async def get_finality(call: CallContext, proof: bytes | None) -> results.Finality | None:
+    """Return the finality of the outcome that an encoded receipt proves, or None if there is no receipt yet."""
+    if proof is None or call.backend.genesis.l1 is None:
+        return None if proof is None else "certified"
+    receipt = Receipt.from_bytes(proof)
+    decided_height = receipt.chain.commitments[receipt.decided_after].height
+    return "anchored" if decided_height <= await _read_amount(call, inbox.ANCHORED_HEIGHT_KEY, None) else "certified"
+
+
+async def _read_amount(call: CallContext, key: str, height: Height | None) -> int:
+    value = (await call.backend.get_state(SYSTEM_NAMESPACE, key, height)).value
+    return value if isinstance(value, int) else 0

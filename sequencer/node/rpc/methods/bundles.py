@@ -1,0 +1,135 @@
+"""The handler of `seq_getBundleReceipt`, which explains the outcome of a bundle leg by leg.
+
+Each rollup gives a verdict, yes or no, on a bundle. Validators compute the verdicts of embedded rollups. Those of
+external rollups arrive in the log as certificates signed by the rollup's executors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
+from sequencer.api.methods import IdParams
+from sequencer.api.transactions import get_rollup_name
+from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.methods.bridge import get_finality
+from sequencer.node.rpc.methods.transactions import make_failure_infos
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.results.executed import RollupVerdict
+from sequencer.protocol.results.proofs import Receipt
+
+TRACE_UNITS = 8
+"""Additional rate-limit units per call, because building a trace reads several blocks."""
+
+
+async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.BundleReceiptResponse:
+    """Return a bundle's trace and, once its outcome is certified, the proof."""
+    call.charge(TRACE_UNITS)
+    trace = await call.backend.get_bundle_trace(params.id)
+    proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
+    return replace(make_bundle_receipt(trace, proof, call.backend.genesis), finality=await get_finality(call, proof))
+
+
+def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> results.BundleReceiptResponse:
+    """Convert a trace and an optional encoded receipt to the API form."""
+    result, bundle = trace.result, trace.bundle
+    return results.BundleReceiptResponse(
+        id=trace.bundle_id,
+        status=trace.status,
+        ordered_at=results.LogPosition(trace.height, result.index) if trace.height and result else None,
+        decided_at=results.LogPosition(trace.decided_height) if trace.decided_height else None,
+        deadline=trace.deadline,
+        reason=result.reason if result else None,
+        fee=Amount(result.fee) if result else None,
+        replaced_by=trace.dropped.replaced_by if trace.dropped else None,
+        payer=bundle.payer if bundle else None,
+        channel=bundle.channel if bundle else None,
+        sequence=bundle.sequence if bundle else None,
+        valid_until=bundle.valid_until if bundle else None,
+        deps=bundle.deps if bundle else None,
+        legs=tuple(_trace_legs(trace, proof, genesis)) if bundle or trace.evm_bundle else None,
+        waited_for=tuple(results.WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
+        certificates=tuple(_make_certificate_infos(trace, genesis)),
+        failures=make_failure_infos(trace.failures, genesis),
+        is_encrypted=bundle is not None and bundle.is_encrypted,
+        plaintext_id=trace.plaintext_id,
+        is_decrypted=trace.is_decrypted,
+        is_final=proof is not None,
+        proof=proof,
+    )
+
+
+def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
+    """Return the rollup, signer and hash of each leg."""
+    if evm := trace.evm_bundle:
+        return [(rollup, leg.sender, leg.hash) for rollup, leg in zip(evm.rollups, evm.transactions, strict=True)]
+    return [(leg.rollup, leg.signer, leg.digest) for leg in trace.bundle.legs] if trace.bundle else []
+
+
+def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[results.LegTrace]:
+    roots = {
+        entry.namespace: results.RootsInfo(
+            entry.resolved_height, entry.state_root, entry.receipt_root, entry.outbox_root
+        )
+        for entry in trace.roots
+    }
+    verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts} if trace.decision else {}
+    proven_legs = () if proof is None else Receipt.from_bytes(proof).legs
+    for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
+        verdict = verdicts.get(rollup)
+        failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}]")), None)
+        yield results.LegTrace(
+            index=index,
+            rollup=get_rollup_name(genesis, rollup),
+            signer=signer,
+            leg_hash=digest,
+            position=proven_legs[index].inclusion.leaf_path.index if index < len(proven_legs) else None,
+            verdict=verdict.verdict.name.lower() if verdict and verdict.verdict is not None else None,
+            source=verdict.source if verdict else None,
+            reason=verdict.reason if verdict else None,
+            expected=failure.expected if failure else None,
+            actual=failure.actual if failure else None,
+            roots=roots.get(rollup),
+            signers=_find_signers(verdict, trace, genesis) if verdict else None,
+        )
+
+
+def _find_signers(verdict: RollupVerdict, trace: BundleTrace, genesis: Genesis) -> tuple[str, ...] | None:
+    """Return the signers of the first certificate that matches a verdict, or None if there is none."""
+    for ordered in trace.certificates:
+        match ordered.certificate.attestation:
+            case VerdictAttestation(rollup=verdict.rollup, verdict=verdict.verdict, reason=verdict.reason):
+                return _get_signer_names(ordered, genesis)
+    return None
+
+
+def _get_signer_names(ordered: OrderedCertificate, genesis: Genesis) -> tuple[str, ...]:
+    executors = genesis.get_rollup(ordered.certificate.attestation.rollup).executors
+    return tuple(executors[index].name for index in ordered.certificate.signers)
+
+
+def _make_certificate_infos(trace: BundleTrace, genesis: Genesis) -> Iterator[results.VerdictCertificateInfo]:
+    for ordered in trace.certificates:
+        attestation = ordered.certificate.attestation
+        if isinstance(attestation, VerdictAttestation):
+            yield results.VerdictCertificateInfo(
+                height=ordered.height,
+                index=ordered.index,
+                id=ordered.item_id,
+                rollup=get_rollup_name(genesis, attestation.rollup),
+                verdict=attestation.verdict.name.lower(),
+                reason=attestation.reason,
+                assumption=attestation.assumption,
+                outputs=tuple((leg, name, Amount(amount)) for leg, name, amount in attestation.outputs),
+                signers=_get_signer_names(ordered, genesis),
+                accepted=ordered.result.status is Status.COMMIT,
+                rejection_reason=ordered.result.reason,
+                item=ordered.certificate.item_bytes,
+            )

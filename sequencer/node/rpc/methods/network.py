@@ -1,0 +1,174 @@
+"""Handlers that describe the node and its network: status, validators, rollups, genesis, evidence and the API."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from sequencer.api import methods, openrpc, results
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
+from sequencer.execution.atomicity.audit import Dispute
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.evidence import Evidence, encode_evidence
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.codec import encode
+from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.errors import UnknownEpochError
+from sequencer.protocol.items.attestation import EXECUTOR_EPOCH, VerdictAttestation
+from sequencer.protocol.light import describe_evidence
+
+DISCOVER_UNITS = 64
+"""The rate-limit cost of the OpenRPC document, which is about one unit per KiB."""
+_JSON_BYTES_PER_PROOF_BYTE = 4
+_EVIDENCE_OVERHEAD_BYTES = 1_024
+"""An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
+
+
+async def get_status(call: CallContext, params: NoParams) -> results.StatusResponse:
+    """Return the status of the node."""
+    return await call.backend.get_status()
+
+
+async def get_validators(call: CallContext, params: methods.EpochParams) -> results.ValidatorsResponse:
+    """Return an epoch's committee, with the addresses that this node knows."""
+    try:
+        committee = await call.backend.get_committee(params.epoch)
+    except UnknownEpochError as error:
+        raise RpcError(ErrorCode.NOT_FOUND, str(error), {"reason": "unknown"}) from None
+    return results.ValidatorsResponse(
+        epoch=committee.epoch,
+        total_power=committee.total_power,
+        quorum_power=committee.total_power - committee.fault_power,
+        validators_hash=committee.digest,
+        validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(committee.validators)),
+        leader_schedule=committee.schedule,
+    )
+
+
+def _make_validator_info(call: CallContext, index: int, validator: Validator) -> results.ValidatorInfo:
+    peer_ids = (validator.votes, validator.data, validator.open)
+    hosts = (results.HostInfo(peer_id, call.backend.peer_addresses.get(peer_id)) for peer_id in peer_ids)
+    return results.ValidatorInfo(
+        index, validator.name, validator.public_key, validator.power, validator.account, *hosts
+    )
+
+
+async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[results.EpochChangeInfo]:
+    """Return a page of proofs of epoch changes, truncated at the response size limit."""
+    limit, max_bytes = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY, call.limits.max_response_bytes
+    changes = await call.backend.get_epoch_changes(params.start, limit, max_bytes // _JSON_BYTES_PER_PROOF_BYTE)
+    call.charge(len(changes))
+    return list(map(_make_epoch_change_info, changes))
+
+
+def _make_epoch_change_info(change: EpochChange) -> results.EpochChangeInfo:
+    commitment = change.commitment
+    members = tuple(results.MemberInfo(each.name, each.public_key, each.power) for each in change.next_validators)
+    return results.EpochChangeInfo(
+        encode(change),
+        change.epoch,
+        commitment.height,
+        commitment.time_ms,
+        commitment.digest,
+        change.certificate.signers,
+        members,
+    )
+
+
+async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInfo]:
+    """Return who voted in the latest views of the current epoch."""
+    epoch = (await call.backend.get_committee(None)).epoch
+    return [
+        results.ViewInfo(
+            epoch=epoch,
+            view=entry.view,
+            notarize=tuple(sorted(entry.voters.get(VoteKind.NOTARIZE, ()))),
+            finalize=tuple(sorted(entry.voters.get(VoteKind.FINALIZE, ()))),
+            nullify=tuple(sorted(entry.voters.get(VoteKind.NULLIFY, ()))),
+            certificates=tuple(kind.name.lower() for kind in sorted(entry.certified)),
+        )
+        for entry in call.backend.list_votes()
+    ]
+
+
+async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:
+    """Return the rollups from the genesis."""
+    rollups = call.backend.genesis.rollups
+    return [results.RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
+
+
+async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisResponse:
+    """Return the canonical bytes of the genesis, if they fit in a response."""
+    data = call.backend.genesis.to_bytes()
+    if 2 * len(data) > call.limits.max_response_bytes:
+        message = f"the genesis is too large to send ({len(data)} bytes); copy the file instead"
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
+    return results.GenesisResponse(call.backend.genesis.chain_id, data)
+
+
+async def get_evidence(call: CallContext, params: EvidenceParams) -> list[results.EvidenceInfo]:
+    """Return a page of evidence against validators and executors, truncated at the response size limit."""
+    start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
+    page: list[results.EvidenceInfo] = []
+    size = 0
+    for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):
+        if isinstance(evidence, Dispute):
+            info = _make_dispute_info(index, evidence, call.backend.genesis)
+        else:
+            info = _make_evidence_info(index, evidence, await call.backend.get_committee(evidence.epoch))
+        size += 2 * len(info.bytes) + _EVIDENCE_OVERHEAD_BYTES
+        if page and size > call.limits.max_response_bytes:
+            break
+        page.append(info)
+    return page
+
+
+def _make_dispute_info(index: int, dispute: Dispute, genesis: Genesis) -> results.EvidenceInfo:
+    attestation = dispute.certificate.attestation
+    return results.EvidenceInfo(
+        bytes=dispute.certificate_file,
+        index=index,
+        id=attestation.digest,
+        rule="A12",
+        offence=f"certified {dispute.offence}",
+        epoch=EXECUTOR_EPOCH,
+        digests=(attestation.digest,),
+        rollup=genesis.get_rollup(attestation.rollup).name,
+        executors=dispute.list_signers(genesis),
+        bundle_id=attestation.bundle_id if isinstance(attestation, VerdictAttestation) else None,
+        height=attestation.number or None,
+    )
+
+
+def _make_evidence_info(index: int, evidence: Evidence, committee: Committee) -> results.EvidenceInfo:
+    summary = describe_evidence(evidence, committee)
+    number = {summary.number_kind: summary.number}
+    return results.EvidenceInfo(
+        bytes=encode_evidence(evidence),
+        index=index,
+        id=summary.evidence_id,
+        rule=summary.rule,
+        offence=summary.offence,
+        validator=summary.name,
+        signer=summary.signer,
+        epoch=summary.epoch,
+        digests=summary.digests,
+        view=number.get("view"),
+        position=number.get("position"),
+        height=number.get("height"),
+    )
+
+
+async def subscribe(call: CallContext, params: SubscribeParams) -> None:
+    """Point the client to the event stream, because JSON-RPC over HTTP cannot push notifications."""
+    message = "subscriptions are not supported; use server-sent events at GET /events?from=HEIGHT"
+    raise RpcError(ErrorCode.UNSUPPORTED, message, {"path": "/events", "query": "from"})
+
+
+async def discover(call: CallContext, params: NoParams) -> dict[str, Any]:
+    """Return the OpenRPC document. The first call builds it, which takes too long for the event loop."""
+    call.charge(DISCOVER_UNITS)
+    return await run_metered_thread(openrpc.build_document)

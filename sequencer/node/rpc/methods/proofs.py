@@ -1,0 +1,227 @@
+"""The handlers of `seq_getProof` and `seq_getNextCommittee`, which build proofs that can be verified offline.
+
+Validators do not sign the commitment (the Merkle roots) of every block. A proof about a block therefore includes the
+hash-linked commitments from that block to the next certified one, and that commitment's certificate. A verdict proof is
+different: it consists only of a certificate signed by an external rollup's executors.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import trio
+
+from sequencer.api import methods
+from sequencer.api.encoding import state_value_to_json
+from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
+from sequencer.api.results import NextCommitteeResponse, ProofResponse
+from sequencer.api.transactions import read_rollup
+from sequencer.execution.proofs import (
+    build_inclusion_proof,
+    build_list_proof,
+    build_message_proof,
+    build_state_proof_file,
+)
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, raise_not_found
+from sequencer.node.rpc.methods.claims import prove_solvency
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.item import ItemKind, decode_certificate_item
+from sequencer.protocol.items.leaves import get_envelope_kind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.results.proofs import encode_certificate_file
+from sequencer.protocol.state.state_proof import KeyProof
+
+LEAVES_PER_UNIT = 16
+"""Merkle leaves hashed per rate-limit unit. One leaf takes about 5 µs."""
+CERTIFICATE_WAIT_SECONDS = 1.0
+"""How long to wait for the latest certificate to reach the store."""
+FIRST_CERTIFICATE_WAIT_SECONDS = 8.0
+"""A new network accepts bundles before it has a certificate, so a client that encrypts should not fail either."""
+
+
+class CertifiedBlock(NamedTuple):
+    """A block, the commitments that follow it up to a certified height, and the certificate of that height."""
+
+    block: ExecutedBlock
+    later: tuple[Commitment, ...]
+    certificate: CommitmentCertificate
+
+
+async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResponse:
+    """Return a proof file of the requested kind, or raise `NOT_FOUND`."""
+    backend, genesis = call.backend, call.backend.genesis
+    match params:
+        case methods.StateProofParams():
+            rollup = read_rollup(params.rollup, genesis, allow_system=True)
+            height = await _choose_height(call, params.height)
+            return await _prove_value(call, height, await backend.prove_state(height, rollup, params.key))
+        case methods.SequenceProofParams(address, channel):
+            height = await _choose_height(call, params.height)
+            return await _prove_value(call, height, await backend.prove_sequence(height, address, channel))
+        case methods.FeeBalanceProofParams(address):
+            height = await _choose_height(call, params.height)
+            return await _prove_value(call, height, await backend.prove_fee_balance(height, address))
+        case methods.OutcomeProofParams():
+            return await _prove_outcome(call, params.id)
+        case methods.InclusionProofParams():
+            return await _prove_inclusion(call, params.id)
+        case methods.ListProofParams():
+            namespace = read_rollup(params.rollup, genesis, allow_system=True)
+            return await _prove_list(call, namespace, await _choose_height(call, params.height))
+        case methods.MessageProofParams():
+            return await _prove_message(call, read_rollup(params.rollup, genesis), params.id)
+        case methods.SolvencyProofParams():
+            return await prove_solvency(call, params)
+        case methods.VerdictProofParams():
+            return await _prove_verdict(call, read_rollup(params.rollup, genesis), params.id)
+
+
+async def get_next_committee(call: CallContext, params: methods.NoParams) -> NextCommitteeResponse:
+    """Return the committee that the latest certified commitment names as the next one."""
+    update_count = 0
+    with trio.move_on_after(FIRST_CERTIFICATE_WAIT_SECONDS):
+        while not (await call.backend.get_status()).certified_height:
+            update_count = await call.backend.wait_for_update(update_count)
+    block, later, certificate = await _get_certified_block(call, await _choose_height(call, None))
+    commitment = (block.commitment, *later)[-1]
+    committee = await call.backend.get_committee(commitment.epoch + 1)
+    chain = CertifiedChain((commitment,), certificate)
+    return NextCommitteeResponse(committee.epoch, encode(committee.validators), encode(chain))
+
+
+async def _prove_value(call: CallContext, height: Height, key_proof: bytes) -> ProofResponse:
+    block, later, certificate = await _get_certified_block(call, height)
+    proof = build_state_proof_file(key_proof, (block.commitment, *later), certificate)
+    decoded = KeyProof.from_bytes(key_proof)
+    return ProofResponse(proof, height, certificate.height, decoded.key, state_value_to_json(decoded.value))
+
+
+async def _prove_outcome(call: CallContext, bundle_id: Digest) -> ProofResponse:
+    receipt = await call.backend.get_receipt(bundle_id)
+    if receipt is None:
+        await _find_item(call, bundle_id)  # An unknown id has its own error, which mentions pruning.
+        raise _not_found("this node has no certified outcome for this id")
+    return ProofResponse(receipt)
+
+
+async def _prove_inclusion(call: CallContext, item_id: Digest) -> ProofResponse:
+    height, index = await _find_item(call, item_id)
+    certified = await _get_certified_block(call, height)
+    _charge_for_legs(call, certified.block)
+    return ProofResponse(build_inclusion_proof(*certified, index), height, certified.certificate.height)
+
+
+async def _prove_list(call: CallContext, namespace: RollupId, height: Height) -> ProofResponse:
+    certified = await _get_certified_block(call, height)
+    _charge_for_legs(call, certified.block)
+    return ProofResponse(build_list_proof(*certified, namespace), height, certified.certificate.height)
+
+
+async def _prove_message(call: CallContext, source: RollupId, message_id: Digest) -> ProofResponse:
+    delivery = await call.backend.prove_message(source, message_id, await _choose_height(call, None))
+    if delivery is None:
+        raise _not_found("the message is not in the rollup's outbox at any recent certified height")
+    certified = await _get_certified_block(call, delivery.height)
+    return ProofResponse(build_message_proof(*certified, delivery), delivery.height, certified.certificate.height)
+
+
+async def _prove_verdict(call: CallContext, rollup: RollupId, bundle_id: Digest) -> ProofResponse:
+    """Search from the bundle's block to its decision for the rollup's last accepted verdict certificate."""
+    height, _ = await _find_item(call, bundle_id)
+    latest: ExecutorCertificate | None = None
+    for start in range(height, height + MAX_DECIDE_WITHIN + 1, BLOCKS_PER_READ):
+        records = await _read_blocks(call, start, start + BLOCKS_PER_READ)
+        for record in records:
+            latest = await _find_verdict(call, record.block, bundle_id, rollup) or latest
+        is_decided = any(leaf.bundle_id == bundle_id for record in records for leaf in record.block.outcomes)
+        if is_decided or len(records) < BLOCKS_PER_READ:
+            break
+    if latest is None:
+        raise _not_found("the log has no verdict from this rollup on this bundle")
+    return ProofResponse(encode_certificate_file(latest))
+
+
+async def _find_verdict(
+    call: CallContext, block: ExecutedBlock, bundle_id: Digest, rollup: RollupId
+) -> ExecutorCertificate | None:
+    # The leaves of namespace 0 give each item's kind, so the items are loaded only if the block has verdicts.
+    envelopes = block.namespaces[0].leaves if block.namespaces else ()
+    indices = [
+        result.index
+        for result in block.results
+        if result.status is Status.COMMIT and get_envelope_kind(envelopes[result.index]) == ItemKind.VERDICTS
+    ]
+    items = await call.backend.get_items(block.header.height) if indices else None
+    if items is None:
+        return None
+    for index in reversed(indices):
+        certificate = decode_certificate_item(items[index])
+        verdict = certificate.attestation
+        if isinstance(verdict, VerdictAttestation) and (verdict.bundle_id, verdict.rollup) == (bundle_id, rollup):
+            return certificate
+    return None
+
+
+async def _find_item(call: CallContext, item_id: Digest) -> tuple[Height, int]:
+    """Return the height and index of an ordered item."""
+    record = await call.backend.get_transaction(item_id)
+    if record is None:
+        oldest = (await call.backend.get_status()).oldest_height
+        raise RpcError(ErrorCode.NOT_FOUND, explain_unknown_id(oldest), {"reason": "unknown", "oldest_height": oldest})
+    if record.height is None or record.result is None:
+        raise _not_found("this node has no ordered item with this id", "future")
+    return record.height, record.result.index
+
+
+async def _choose_height(call: CallContext, height: Height | None) -> Height:
+    """Return the requested height, by default the latest certified one, after checking that it is certified."""
+    if height is None:
+        height, update_count = (await call.backend.get_status()).certified_height, 0
+        # The status can report a certificate just before the store has written it.
+        with trio.move_on_after(CERTIFICATE_WAIT_SECONDS):
+            while height and await call.backend.get_certificate(height) is None:
+                update_count = await call.backend.wait_for_update(update_count)
+    elif 0 < height < (await call.backend.get_status()).oldest_height:
+        await raise_not_found(call, height)
+    await _get_certificate(call, height)
+    return height
+
+
+async def _get_certificate(call: CallContext, height: Height) -> CommitmentCertificate:
+    certificate = await call.backend.get_certificate(height) if height else None
+    if certificate is None:
+        raise _not_found(f"height {height} is not certified yet", "future")
+    return certificate
+
+
+async def _get_certified_block(call: CallContext, height: Height) -> CertifiedBlock:
+    certificate = await _get_certificate(call, height)
+    records = await _read_blocks(call, height, certificate.height + 1)
+    if height + len(records) <= certificate.height:
+        await raise_not_found(call, height + len(records))
+    call.charge(len(records[0].block.results) // LEAVES_PER_UNIT)
+    return CertifiedBlock(records[0].block, tuple(record.block.commitment for record in records[1:]), certificate)
+
+
+async def _read_blocks(call: CallContext, start: Height, until: Height) -> list[BlockRecord]:
+    """Read the blocks in `range(start, until)` page by page, stopping at the first missing height."""
+    records: list[BlockRecord] = []
+    while start + len(records) < until and (page := await call.backend.get_blocks(start + len(records), until)):
+        records += page
+    return records
+
+
+def _charge_for_legs(call: CallContext, block: ExecutedBlock) -> None:
+    legs = sum(len(entry.leaves) for entry in block.namespaces if entry.namespace != SYSTEM_NAMESPACE)
+    call.charge(legs // LEAVES_PER_UNIT)
+
+
+def _not_found(message: str, reason: str = "unknown") -> RpcError:
+    return RpcError(ErrorCode.NOT_FOUND, message, {"reason": reason})

@@ -1,0 +1,69 @@
+"""Handlers that read stakes and slashings from the latest system state, without proofs (K1-K4)."""
+
+from __future__ import annotations
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
+from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams
+from sequencer.execution.staking import ledger
+from sequencer.execution.staking.candidates import read_candidates
+from sequencer.execution.staking.committees import ReadState, read_committee
+from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
+from sequencer.execution.staking.unbonding import UNBONDING_EPOCHS
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.protocol.primitives import Address
+
+
+async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesResponse:
+    """Return one account's stake, or those of all candidates and of the current and next committees."""
+    genesis, (height, state) = call.backend.genesis, await call.backend.get_system_state()
+    epoch = ledger.read_amount(state.get, ledger.EPOCH_KEY)
+    powers, next_powers = (
+        {validator.account: validator.power for validator in read_committee(state.get, genesis, each).validators}
+        for each in (epoch, epoch + 1)
+    )
+    stakes = []
+    for account in read_candidates(state.get) | next_powers | powers if params.account is None else (params.account,):
+        stake = ledger.read_stake(state.get, account)
+        is_timed = stake.unbonding and stake.ended_ms
+        stakes.append(
+            results.StakeInfo(
+                account=account,
+                name=_read_name(state.get, account),
+                bonded=Amount(stake.bonded),
+                unbonding=Amount(stake.unbonding),
+                is_slashed=stake.is_slashed,
+                power=powers.get(account, 0),
+                next_power=next_powers.get(account, 0),
+                release_epoch=stake.end_epoch + UNBONDING_EPOCHS if stake.unbonding else None,
+                release_time_ms=stake.ended_ms + genesis.parameters.unbonding_ms if is_timed else None,
+            )
+        )
+    total, unit = ledger.read_amount(state.get, ledger.STAKED_KEY), genesis.parameters.stake_unit
+    slashings = ledger.read_amount(state.get, SLASHINGS_KEY)
+    return results.StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
+
+
+async def get_slashings(call: CallContext, params: SlashingsParams) -> list[results.SlashingInfo]:
+    """Return a page of slashings, oldest first."""
+    _, state = await call.backend.get_system_state()
+    start, limit = params.start or 0, params.limit or MAX_SLASHINGS_PER_QUERY
+    return [
+        results.SlashingInfo(
+            index=index,
+            account=each.account,
+            name=_read_name(state.get, each.account),
+            rule=each.rule,
+            epoch=each.epoch,
+            height=each.height,
+            amount=Amount(each.amount),
+            accuser=each.accuser,
+            reward=Amount(each.reward),
+        )
+        for index, each in enumerate(read_slashings(state.get, start, limit), start)
+    ]
+
+
+def _read_name(read: ReadState, account: Address) -> str | None:
+    validator = ledger.read_validator(read, account)
+    return None if validator is None else validator.name

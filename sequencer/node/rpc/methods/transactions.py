@@ -1,0 +1,215 @@
+"""Handlers that submit and simulate transactions and return their receipts.
+
+An item is the canonical encoding of a transaction. The handlers validate only the JSON and leave the item's signatures
+and contents to the node. A transaction is final once a quorum of validators has certified the block that decided it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import NoReturn
+
+import trio
+from msgspec import UNSET
+from msgspec.structs import asdict, replace
+
+from sequencer.api import results
+from sequencer.api.encoding import Amount
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
+from sequencer.api.transactions import get_rollup_name, read_draft, read_item
+from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
+from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.methods.bridge import get_finality
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.results.proofs import Receipt
+from sequencer.vm.interface import LegFailure
+
+DECODES_PER_CHECKPOINT = 32
+"""Transactions decoded before yielding to other tasks. Consensus runs on the same thread."""
+SIMULATED_BYTES_PER_UNIT = 128
+"""Transaction bytes per rate-limit unit in a simulation. A thousand operations take about 15 ms."""
+
+_PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
+    Status.COMMIT: "commit",
+    Status.ABORT: "abort",
+    Status.INADMISSIBLE: "inadmissible",
+    Status.PENDING: "unknown",
+}
+
+
+async def send_transaction(call: CallContext, params: SendParams) -> results.TransactionStatus:
+    """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
+    started_at = trio.current_time()
+    item = read_item(params.transaction, call.backend.genesis)
+    call.charge(1)
+    if params.preflight:
+        await _run_preflight(call, item)
+    (submission,) = await call.backend.submit_items((item,))
+    if submission.rejection is not None:
+        await _raise_rejected(call, submission, submission.rejection)
+    status = results.TransactionStatus(submission.item_id, submission.status.value)
+    if params.wait_ms is not None:
+        status = await _wait_for_final(call, submission.item_id, started_at, params.wait_ms)
+    return replace(status, already_known=submission.is_known or UNSET)
+
+
+async def _run_preflight(call: CallContext, item: bytes) -> None:
+    """Raise `REJECTED` if a dry run aborts. Inadmissible items are left to the mempool, which may hold them."""
+    call.charge(len(item) // SIMULATED_BYTES_PER_UNIT)
+    _, dry_run = await call.backend.simulate_bundle(item, is_signed=True)
+    if dry_run.status is not Status.ABORT:
+        return
+    detail = "the transaction would abort on the current state"
+    data: dict[str, object] = {"reason": dry_run.reason, "path": "$", "detail": detail}
+    if dry_run.failures:
+        first, *others = make_failure_infos(dry_run.failures, call.backend.genesis)
+        data |= {**asdict(first), "other_failures": others}
+    raise RpcError(ErrorCode.REJECTED, f"{detail}: {dry_run.reason}", data)
+
+
+async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejection: Rejection) -> NoReturn:
+    """Report a rejection. The record of an already known transaction lets a client recognize its own resend."""
+    info = _make_rejection_info(rejection)
+    message = f"{info.reason} at {info.path}: {info.detail or 'rejected'}"
+    data: dict[str, object] = asdict(info)
+    if rejection.reason is Reason.QUEUE_FULL:  # An overloaded node has not computed the id and should do no lookup.
+        data |= {"limit": "backlog", "retry_after_ms": submission.retry_after_ms}
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, data)
+    data["id"] = submission.item_id
+    record = await call.backend.get_transaction(submission.item_id)
+    if record is not None:
+        data["record"] = _make_transaction_info(record)
+        message += f"; this same transaction, 0x{record.item_id.hex()}, is already {record.status.value}"
+    raise RpcError(ErrorCode.REJECTED, message, data)
+
+
+async def _wait_for_final(
+    call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int
+) -> results.ReceiptResponse:
+    """Wait for a terminal status. The time counts from the start of the call, to stay within the request deadline."""
+    subject = f"transaction 0x{bundle_id.hex()}"
+    with trio.move_on_at(started_at + wait_ms / 1_000):
+        update_count = 0
+        while True:
+            with suppress(UnavailableError):
+                receipt = await get_receipt(call, IdParams(bundle_id))
+                if receipt.is_final:
+                    return receipt
+                if explanation := results.DROPPED_STATUSES.get(receipt.status):
+                    data = {"id": bundle_id, "status": receipt.status, "reason": receipt.reason}
+                    raise RpcError(ErrorCode.DROPPED, f"{subject} {explanation}", data)
+            update_count = await call.backend.wait_for_update(update_count)
+    raise RpcError(
+        ErrorCode.NOT_FINAL, f"{subject} was submitted but is not final after {wait_ms} ms", {"id": bundle_id}
+    )
+
+
+async def send_transactions(call: CallContext, params: SendManyParams) -> results.SubmissionsResponse:
+    """Submit transactions in bulk and return one result for each, in order."""
+    call.charge(len(params.transactions))
+    items: dict[int, bytes] = {}
+    responses: dict[int, results.SubmissionResponse] = {}
+    for index, transaction in enumerate(params.transactions):
+        try:
+            items[index] = read_item(transaction, call.backend.genesis)
+        except DecodeError as error:
+            responses[index] = results.SubmissionResponse(
+                None, "rejected", Reason.MALFORMED.value, error.path, error.reason
+            )
+        if index % DECODES_PER_CHECKPOINT == 0:
+            await trio.lowlevel.checkpoint()
+    submissions = await call.backend.submit_items(list(items.values())) if items else ()
+    responses.update(zip(items, map(_make_submission_response, submissions), strict=True))
+    return results.SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
+
+
+def _make_submission_response(submission: SubmissionResult) -> results.SubmissionResponse:
+    rejection = asdict(_make_rejection_info(submission.rejection)) if submission.rejection else {}
+    if rejection.get("reason") == Reason.QUEUE_FULL:
+        return results.SubmissionResponse(None, "rejected", **rejection, retry_after_ms=submission.retry_after_ms)
+    return results.SubmissionResponse(
+        submission.item_id, submission.status.value, **rejection, already_known=submission.is_known
+    )
+
+
+async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.SimulationResponse:
+    """Dry-run a transaction as the only item of the next block, without submitting it."""
+    genesis = call.backend.genesis
+    item, is_signed = read_draft(params.transaction, genesis)
+    call.charge(1 + len(item) // SIMULATED_BYTES_PER_UNIT)
+    height, dry_run = await call.backend.simulate_bundle(item, is_signed)
+    return results.SimulationResponse(
+        predicted_status=_PREDICTIONS[dry_run.status],
+        height=height,
+        reason=dry_run.reason,
+        fee=Amount(dry_run.fee),
+        rejection=_make_rejection_info(dry_run.rejection) if dry_run.rejection else None,
+        failures=make_failure_infos(dry_run.failures, genesis),
+        unevaluated_rollups=tuple(get_rollup_name(genesis, rollup) for rollup in dry_run.unevaluated_rollups),
+    )
+
+
+async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptResponse:
+    """Return a transaction's status and, once it is final, the proof of its outcome."""
+    bundle_id = params.id
+    proof = await call.backend.get_receipt(bundle_id)
+    record = await call.backend.get_transaction(bundle_id)
+    info = _make_transaction_info(record) if record else results.TransactionInfo(bundle_id, "unknown")
+    return results.ReceiptResponse(
+        **asdict(info),
+        failures=make_failure_infos(call.backend.get_failures(bundle_id), call.backend.genesis),
+        is_final=proof is not None,
+        legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
+        proof=proof,
+        finality=await get_finality(call, proof),
+    )
+
+
+def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[results.LegPosition, ...]:
+    return tuple(
+        results.LegPosition(
+            get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index
+        )
+        for leg in receipt.legs
+    )
+
+
+def _make_transaction_info(record: TransactionRecord) -> results.TransactionInfo:
+    result = record.result
+    if result is None:
+        return results.TransactionInfo(record.item_id, record.status.value)
+    return results.TransactionInfo(
+        record.item_id, record.status.value, record.height, result.index, result.reason, Amount(result.fee)
+    )
+
+
+def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tuple[results.FailureInfo, ...]:
+    """Convert failed conditions and operations to their API form."""
+    return tuple(
+        results.FailureInfo(
+            get_rollup_name(genesis, failure.rollup),
+            failure.code,
+            f"$.{failure.path}",
+            failure.expected,
+            failure.actual,
+        )
+        for failure in failures
+    )
+
+
+def _make_rejection_info(rejection: Rejection) -> results.RejectionInfo:
+    return results.RejectionInfo(rejection.reason.value, _to_json_path(rejection.path), rejection.detail)
+
+
+def _to_json_path(path: str) -> str:
+    """Convert a path in the binary item to a path in the JSON form: `item.body.legs[0]` becomes `$.legs[0]`."""
+    for prefix in ("item.body", "item"):
+        if path == prefix or path.startswith((f"{prefix}.", f"{prefix}[")):
+            return "$" + path[len(prefix) :]
+    return f"$.{path}" if path else "$"

@@ -1,0 +1,421 @@
+"""The node's implementation of `RpcBackend`, the interface through which the RPC server reads and submits data.
+
+Receipts and all but the newest blocks are read from the store in worker threads. State is read from the execution
+engine on the trio thread, so a query never sees a half-handled event. The engine can be ahead of the disk, so most
+queries are capped at the publisher's height, which is the highest height that is durable.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A rollup's resolved height is the
+one up to which all its bundles have committed or aborted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+import trio
+
+from sequencer.api.encoding import Amount
+from sequencer.api.results import (
+    MAX_BLOCKS_PER_QUERY,
+    AccountResponse,
+    DevAccount,
+    GossipCounts,
+    RollupStatus,
+    StatusResponse,
+)
+from sequencer.execution.atomicity.dry_run import dry_run_item
+from sequencer.execution.proofs import build_receipt
+from sequencer.node.health import HealthMonitor
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
+from sequencer.node.http.limits import RETRY_AFTER_MS
+from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord, UnavailableError
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.trace_reader import add_in_memory_details, is_admitted, read_bundle_trace
+from sequencer.node.runtime.driver import Driver, TooManyRequests
+from sequencer.node.runtime.publisher import Publisher
+from sequencer.node.runtime.recent_blocks import BlockRecord
+from sequencer.protocol.chain.commitment import MAX_CHAIN_LENGTH
+from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import LocalError, UnknownEpochError
+from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
+from sequencer.protocol.items.bundle import MAX_CHANNEL
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.state.state_tree import StateTree
+
+if TYPE_CHECKING:
+    from sequencer.api.results import L1ReaderStatus
+    from sequencer.execution.atomicity.audit import Dispute
+    from sequencer.execution.atomicity.dry_run import DryRunResult
+    from sequencer.execution.engine.engine import ExecutionEngine
+    from sequencer.execution.engine.history import StateListing, StateReading
+    from sequencer.node.l1_reader import L1Reader
+    from sequencer.node.store.block_reader import BlockReader, TransactionRow
+    from sequencer.ordering.consensus.vote_history import ViewVotes
+    from sequencer.protocol.chain.commitment import CommitmentCertificate
+    from sequencer.protocol.chain.epoch_change import EpochChange
+    from sequencer.protocol.chain.evidence import Evidence
+    from sequencer.protocol.chain.genesis import Genesis
+    from sequencer.protocol.committee import Committee, Validator
+    from sequencer.protocol.items.cross_rollup import MessageDelivery
+    from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
+    from sequencer.protocol.results.claims import EpochClaims
+    from sequencer.protocol.results.executed import ExecutedBlock
+    from sequencer.replica.replica import Replica
+    from sequencer.vm.interface import LegFailure
+
+READ_THREADS = 2
+"""Worker threads that read the store for clients."""
+STORE_TIMEOUT_SECONDS = 2.0
+"""How long a lookup waits for an executed block to reach the store."""
+DRY_RUN_TIMEOUT_SECONDS = 1.0
+"""How long a dry run waits for the engine to finish its current block."""
+HALT_REASON = "too many commitments lack a certificate: leaders propose empty blocks until one forms"
+
+_T = TypeVar("_T")
+_Stored = TypeVar("_Stored", bound="BundleTrace | TransactionRow")
+
+
+class NodeBackend:
+    """Serves RPC queries for one node. `sequencer.node.rpc.backend.RpcBackend` documents the public methods."""
+
+    def __init__(
+        self,
+        name: str,
+        genesis: Genesis,
+        replica: Replica,
+        driver: Driver,
+        publisher: Publisher,
+        reader: BlockReader,
+        *,
+        health: HealthMonitor,
+        durability: str,
+        executes: RollupId | None,
+        accounts: Sequence[DevAccount] | None,
+        locate: Callable[[Validator], dict[str, str]] = lambda validator: {},
+        get_dial_errors: Callable[[], dict[str, str]] = dict,
+        get_peer_name: Callable[[int], str] = str,
+        l1_reader: L1Reader | None = None,
+    ) -> None:
+        self._l1_reader = l1_reader
+        self._locate = locate
+        self._get_peer_name = get_peer_name
+        self._name = name
+        self._get_dial_errors = get_dial_errors
+        self._genesis = genesis
+        self._replica = replica
+        self._driver = driver
+        self._publisher = publisher
+        self._reader = reader
+        self._health = health
+        self._durability = durability
+        self._executes = executes
+        self._accounts = None if accounts is None else tuple(accounts)
+        self._evidence: dict[Evidence | Dispute, None] = {}
+        """Both kinds in the order in which they were first served, so that a new entry shifts no index."""
+        self._limiter = trio.CapacityLimiter(READ_THREADS)
+
+    async def _read(self, read: Callable[..., _T], *arguments: object) -> _T:
+        return await run_metered_thread(partial(read, *arguments), self._limiter)
+
+    @property
+    def genesis(self) -> Genesis:
+        return self._genesis
+
+    async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        try:
+            return await self._driver.submit(items)
+        except TooManyRequests:
+            rejection = Rejection(Reason.QUEUE_FULL, "item", "too many submissions are queued; retry later")
+            return (SubmissionResult(SubmissionStatus.REJECTED, ZERO_DIGEST, rejection, RETRY_AFTER_MS),) * len(items)
+
+    async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
+        await self._wait_for_dry_run()
+        engine, verifier = self._replica.engine, verify_ed25519 if is_signed else None
+        return engine.height, dry_run_item(engine, item, self._genesis.item_rules, verifier)
+
+    async def _wait_for_dry_run(self) -> None:
+        """Wait until a dry run is cheap. In mid-block, it would have to rebuild the whole backlog of pending items."""
+        await cpu_checkpoint()
+        if not await self._wait_until(lambda: self._replica.engine.can_dry_run, DRY_RUN_TIMEOUT_SECONDS):
+            raise UnavailableError("the node is executing a block with a large backlog; retry later")
+
+    async def get_status(self) -> StatusResponse:
+        await cpu_checkpoint()
+        statistics = self._replica.get_statistics()
+        oldest = self._reader.get_oldest_executed_height()
+        height = self._publisher.height
+        name = self._get_peer_name
+        return StatusResponse(
+            name=self._name,
+            chain_id=self._genesis.chain_id,
+            network=self._genesis.name,
+            role=statistics.role,
+            problems=self._health.get_problems(),
+            clock_skew_ms=None if statistics.clock_skew_ms is None else str(statistics.clock_skew_ms),
+            observer_reason=statistics.observer_reason,
+            alarm=statistics.alarm or (statistics.executor.dispute if statistics.executor else None),
+            epoch=statistics.epoch,
+            view=statistics.view,
+            height=height,
+            commitment=self._publisher.commitment if height and statistics.alarm is None else None,
+            oldest_height=oldest or height + 1,
+            certified_height=min(statistics.certified_height, height),
+            halt_reason=HALT_REASON if statistics.is_halted else None,
+            peers=len(statistics.peers),
+            connected=tuple(map(name, statistics.peers)),
+            durability=self._durability,
+            gossip=GossipCounts(statistics.gossip_published, statistics.gossip_received, statistics.gossip_included),
+            following=None if statistics.following is None else name(statistics.following),
+            sync_state=(None if statistics.peers else self._describe_dial_errors()) or statistics.sync_state,
+            faulty_snapshot_peers={name(peer): reason for peer, reason in statistics.faulty_snapshot_peers.items()},
+            executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
+            rollups=describe_rollups(self._genesis, self._replica.engine, height),
+        )
+
+    @property
+    def peer_addresses(self) -> dict[str, str]:
+        validators = self._replica.membership.validators
+        return {peer_id: address for each in validators for peer_id, address in self._locate(each).items()}
+
+    def _describe_dial_errors(self) -> str:
+        return ". ".join(f"cannot connect to {name}: {reason}" for name, reason in self._get_dial_errors().items())
+
+    async def get_transaction(self, item_id: Digest) -> TransactionRecord | None:
+        row = await self._look_up(item_id, self._reader.get_transaction, item_id)
+        if not is_admitted(row) and self._is_in_flight(item_id):
+            return TransactionRecord(item_id, None, None)
+        dropped = self._replica.get_dropped(item_id)
+        if row is not None:
+            return TransactionRecord(row.result.item_id, row.height, row.result, dropped)
+        return None if dropped is None else TransactionRecord(item_id, None, None, dropped)
+
+    def _is_in_flight(self, item_id: Digest) -> bool:
+        """Return whether the item is in the mempool, or its replacement is about to be ordered.
+
+        In the second case a copy that was gossiped before the replacement arrived can still be ordered first.
+        """
+        replaced: set[Digest] = set()
+        while (held := self._replica.get_held(item_id)) is None:
+            replaced.add(item_id)
+            dropped = self._replica.get_dropped(item_id)
+            if dropped is None or dropped.replaced_by is None or dropped.replaced_by in replaced:
+                return False
+            item_id = dropped.replaced_by
+        return not replaced or all(number < self._replica.get_pending_sequence(*key) for key, number in held.nonces)
+
+    async def _look_up(
+        self, item_id: Digest, read: Callable[..., _Stored | None], *arguments: object
+    ) -> _Stored | None:
+        """Read an item from the store, retrying once if it may be in a block that is executed but not yet stored.
+
+        Such an item has already left the mempool, so without the retry it would be reported as unknown or dropped.
+        """
+        seen_height = self._publisher.height
+        found = await self._read(read, *arguments)
+        height = self._replica.engine.height
+        if not is_admitted(found) and not self._is_in_flight(item_id) and height > seen_height:
+            if not await self._wait_until(lambda: self._publisher.height >= height, STORE_TIMEOUT_SECONDS):
+                raise UnavailableError("the node has not yet stored its latest block; retry later")
+            found = await self._read(read, *arguments)
+        return found
+
+    async def _wait_until(self, condition: Callable[[], bool], max_seconds: float) -> bool:
+        """Recheck a condition after each stored block, and return whether it held within `max_seconds`."""
+        update_count = self._publisher.update_count
+        with trio.move_on_after(max_seconds):
+            while not condition():
+                update_count = await self._publisher.wait_for_update(update_count)
+                await wait_for_cpu()
+        return condition()
+
+    async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
+        trace = await self._look_up(bundle_id, read_bundle_trace, self._reader, self._genesis, bundle_id)
+        return add_in_memory_details(trace or BundleTrace(bundle_id), self._replica)
+
+    def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
+        return self._replica.engine.get_failures(bundle_id)
+
+    async def get_receipt(self, bundle_id: Digest) -> bytes | None:
+        return await self._read(build_stored_receipt, self._reader, bundle_id, self._publisher.height)
+
+    async def get_blocks(self, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
+        await cpu_checkpoint()
+        until = min(until_height, from_height + MAX_BLOCKS_PER_QUERY, self._publisher.height + 1)
+        if from_height in self._publisher.recent:
+            return tuple(map(self._publisher.recent.get_record, range(from_height, until)))
+        return await self._read(_read_blocks, self._reader, from_height, until)
+
+    async def get_items(self, height: Height) -> tuple[bytes, ...] | None:
+        if height > self._publisher.height:
+            await cpu_checkpoint()
+            return None
+        return await self._read(_read_items, self._reader, height)
+
+    async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
+        if from_height in self._publisher.recent or from_height > self._publisher.height:
+            return self._publisher.recent.get_certificate_covering(from_height)
+        return await self._read(self._reader.get_certificate_covering, from_height)
+
+    async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
+        await cpu_checkpoint()
+        engine = self._get_engine_for(rollup)
+        # Default to the durable height, so that the result is never ahead of `seq_status`.
+        read_height = min(self._publisher.height, engine.height) if height is None else height
+        return self._read_history(engine.read_state, read_height, rollup, key)
+
+    async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
+        await cpu_checkpoint()
+        engine = self._get_engine_for(rollup)
+        read_height = min(self._publisher.height, engine.height) if height is None else height
+        return self._read_history(engine.list_entries, read_height, rollup, prefix)
+
+    async def get_system_state(self) -> tuple[Height, StateTree]:
+        await cpu_checkpoint()
+        return self._replica.engine.height, self._replica.engine.get_state(SYSTEM_NAMESPACE)
+
+    async def get_account(self, address: Address) -> AccountResponse:
+        await cpu_checkpoint()
+        engine = self._replica.engine
+        sequences = tuple(engine.get_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
+        pending = tuple(self._replica.get_pending_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
+        return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences, pending)
+
+    async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
+        await cpu_checkpoint()
+        return self._read_history(self._get_engine_for(rollup).prove_state, height, rollup, key)
+
+    async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
+        await cpu_checkpoint()
+        return self._get_engine_for(source).prove_sent(source, message_id, max_height)
+
+    async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
+        await cpu_checkpoint()
+        return self._read_history(self._replica.engine.prove_sequence, height, payer, channel)
+
+    async def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
+        await cpu_checkpoint()
+        return self._read_history(self._replica.engine.prove_fee_balance, height, payer)
+
+    def _get_engine_for(self, rollup: RollupId) -> ExecutionEngine:
+        """Return the engine, or raise `NotExecutedError` if it does not execute the rollup."""
+        engine = self._replica.engine
+        if rollup != SYSTEM_NAMESPACE and rollup not in engine.local_rollups:
+            raise self._make_not_executed_error(rollup)
+        return engine
+
+    def _make_not_executed_error(self, rollup: RollupId) -> NotExecutedError:
+        definition, executor = self._genesis.get_rollup(rollup), self._replica.get_statistics().executor
+        if executor is None or executor.rollup != rollup:
+            return NotExecutedError(definition)
+        signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self._genesis)]
+        own_name = definition.executors[executor.index].name
+        return NotExecutedError(definition, executor.dispute, {own_name, *signers})
+
+    def _read_history(self, read: Callable[..., _T], *arguments: object) -> _T:
+        try:
+            return read(*arguments)
+        except LocalError as error:
+            raise HeightNotRetainedError(str(error)) from None
+
+    async def get_committee(self, epoch: Epoch | None) -> Committee:
+        current = self._replica.committee
+        if epoch is None or epoch == current.epoch:
+            return current
+        if epoch == 0 or abs(epoch - current.epoch) == 1:
+            return self._replica.engine.committees.get_committee(epoch)
+        if (change := await self._read(self._reader.epoch_changes.get, epoch - 1)) is None:
+            raise UnknownEpochError(f"epoch: this node does not know the committee of epoch {epoch}", epoch)
+        return change.get_next_committee()
+
+    async def get_epoch_changes(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        return await self._read(self._reader.epoch_changes.get_range, first, count, max_bytes)
+
+    async def list_claim_epochs(self) -> Sequence[Epoch]:
+        return await self._read(self._reader.claims.list_epochs)
+
+    async def get_claims(self, epoch: Epoch) -> tuple[EpochClaims | None, EpochChange | None]:
+        return await self._read(lambda: (self._reader.claims.get(epoch), self._reader.epoch_changes.get(epoch)))
+
+    def list_votes(self) -> list[ViewVotes]:
+        return self._replica.list_votes()
+
+    def get_evidence(self) -> tuple[Evidence | Dispute, ...]:
+        held = dict.fromkeys((*self._replica.get_evidence(), *self._replica.engine.disputes))
+        self._evidence = {each: None for each in self._evidence if each in held} | held
+        return tuple(self._evidence)
+
+    def get_l1_reader_status(self) -> L1ReaderStatus | None:
+        return None if self._l1_reader is None else self._l1_reader.get_status()
+
+    def get_dev_accounts(self) -> tuple[DevAccount, ...] | None:
+        return self._accounts
+
+    async def wait_for_update(self, seen: int) -> int:
+        return await self._publisher.wait_for_update(seen)
+
+
+def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: Height) -> tuple[RollupStatus, ...]:
+    """Return the status of every rollup. Resolved heights are capped at the height that is on disk."""
+    return tuple(
+        RollupStatus(
+            name=rollup.name,
+            kind=rollup.kind,
+            is_executed=rollup.id in engine.local_rollups,
+            resolved_height=(
+                min(stored_height, engine.get_resolved_height(rollup.id)) if rollup.id in engine.local_rollups else None
+            ),
+            certified_resolved_height=(
+                engine.get_committed_entry(rollup.id).resolved_height if rollup.kind is RollupKind.EXTERNAL else None
+            ),
+            is_suspended=engine.is_suspended(rollup.id),
+            is_frozen=engine.is_frozen(rollup.id),
+            evm_chain_id=rollup.chain_id or None,
+        )
+        for rollup in genesis.rollups
+    )
+
+
+def build_stored_receipt(reader: BlockReader, bundle_id: Digest, max_height: Height = U64_MAX) -> bytes | None:
+    """Build the proof of a bundle's outcome, or return None if it is uncertified or a required block is pruned.
+
+    An outcome above `max_height` has no proof yet, so that a client with a proof also sees the bundle's effects.
+    """
+    row = reader.get_transaction(bundle_id)
+    if row is None or row.decided_height is None or row.result.status is Status.INADMISSIBLE:
+        return None
+    if row.decided_height > max_height:
+        return None
+    certificate = reader.get_certificate_covering(row.decided_height)
+    if certificate is None or certificate.height - row.height >= MAX_CHAIN_LENGTH:
+        return None
+    blocks = [reader.get_executed(height) for height in range(row.height, certificate.height + 1)]
+    stored: list[ExecutedBlock] = [block for block in blocks if block is not None]
+    if len(stored) < len(blocks):
+        return None
+    decided, bundle_id = stored[row.decided_height - row.height], row.result.item_id
+    if all(leaf.bundle_id != bundle_id for leaf in decided.outcomes):
+        return None  # The item is an executor certificate, which has no outcome to prove.
+    return build_receipt(stored[0], [block.commitment for block in stored[1:]], certificate, bundle_id, decided)
+
+
+def _read_blocks(reader: BlockReader, from_height: Height, until_height: Height) -> tuple[BlockRecord, ...]:
+    records = []
+    for height in range(from_height, until_height):
+        block = reader.get_executed(height)
+        if block is None:
+            break
+        records.append(BlockRecord(block, reader.get_certificate(height)))
+    return tuple(records)
+
+
+def _read_items(reader: BlockReader, height: Height) -> tuple[bytes, ...] | None:
+    block = reader.get_block(height)
+    if block is None:
+        return None
+    return reader.list_items(block)

@@ -1,0 +1,53 @@
+"""The entry point of the RPC server. A node runs `serve_rpc` as one of its trio tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+import trio
+from prometheus_client import CollectorRegistry
+
+from p2p.sockets import open_listeners, serve_listeners
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.connections import ConnectionManager
+from sequencer.node.http.guard import RequestGuard
+from sequencer.node.http.metrics import RpcMetrics
+from sequencer.node.rpc.application import RpcApplication
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.dispatch import Handlers
+from sequencer.node.rpc.eth.backend import EvmBackend
+
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus  # The trio stubs that libp2p installs lack trio.TaskStatus.
+
+LISTEN_BACKLOG = 1_024
+
+
+async def serve_rpc(
+    backend: RpcBackend,
+    config: RpcConfig,
+    *,
+    evm: EvmBackend | None = None,
+    registry: CollectorRegistry | None = None,
+    external: Mapping[str, Handlers] | None = None,
+    task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
+
+    `GET /metrics` exposes `registry`, to which the server adds its own metrics. With `evm`, the server has an
+    Ethereum endpoint for each embedded EVM rollup.
+
+    Raises:
+        ListenError: The port cannot be bound.
+        InvariantViolation: A handler detected an inconsistency, so the node must stop.
+    """
+    metrics = RpcMetrics(registry or CollectorRegistry())
+    guard = RequestGuard(config, is_devnet=evm is not None and backend.get_dev_accounts() is not None)
+    application = RpcApplication(backend, guard, config, metrics, evm)
+    for name, handlers in (external or {}).items():
+        application.add_external_rollup(name, handlers)
+    connections = ConnectionManager(application, guard, config.limits, metrics)
+    listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
+    task_status.started(int(listeners[0].socket.getsockname()[1]))
+    await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)

@@ -1,0 +1,177 @@
+"""Collects the lifecycle of a bundle for `seq_getBundleReceipt`.
+
+The RPC backend calls `read_bundle_trace` in a worker thread to load the bundle, its decision and the verdict
+certificates that the executors of external rollups signed for it. `add_in_memory_details` then adds the replica's
+diagnostics.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A verdict is one rollup's YES or
+NO on a bundle. A lane is one validator's hash chain of batches.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+
+from sequencer.execution.atomicity.evm_bundles import recover_failure
+from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
+from sequencer.node.store.block_reader import BlockReader, TransactionRow
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, InvalidTransactionError, decode_transaction
+from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, EvmBundle, EvmItem
+from sequencer.protocol.items.item import CheckedItem, ItemKind, SignedBundle, check_item, peek_bundle_header
+from sequencer.protocol.items.leaves import decode_envelope_leaf
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.replica.replica import Replica
+
+MAX_SEARCH_HEIGHTS = 64
+"""The number of blocks after a bundle's own that are searched for its verdict certificates."""
+
+
+def read_bundle_trace(reader: BlockReader, genesis: Genesis, bundle_id: Digest) -> BundleTrace | None:
+    """Return the stored trace of a bundle, or None if it has not been ordered or has been pruned."""
+    row = reader.get_transaction(bundle_id)
+    if row is None:
+        return None
+    bundle_id, block = row.result.item_id, reader.get_block(row.height)
+    item = None if block is None else _check_item(reader.list_items(block)[row.result.index], genesis)
+    bundle = item.bundle if isinstance(item, SignedBundle) else None
+    evm_bundle = item if isinstance(item, EvmBundle) else None
+    decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
+    ordered = decided if row.decided_height == row.height else reader.get_executed(row.height)
+    touched = bundle.rollups if bundle else evm_bundle.rollups if evm_bundle else ()
+    roots = () if decided is None else tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
+    trace = BundleTrace(
+        bundle_id,
+        bundle,
+        row.height,
+        row.result,
+        row.decided_height,
+        decision=None if decided is None else _find_decision(decided, bundle_id),
+        roots=roots,
+        certificates=() if bundle is None else _find_certificates(reader, genesis, bundle, row),
+        evm_bundle=evm_bundle,
+        plaintext_id=_find_plaintext(ordered, bundle) if ordered and bundle and is_admitted(row) else None,
+        is_decrypted=ordered is not None and row.result.index < len(ordered.plaintexts),
+    )
+    if evm_bundle is None or decided is None or trace.decision is None:
+        return trace
+    included = {
+        each.raw: (sealed.header.number, each)
+        for sealed in decided.evm_blocks
+        for each in sealed.transactions
+        if each.item_id == bundle_id
+    }
+    receipts = tuple(included[transaction.raw] for transaction in evm_bundle.transactions)
+    failure = recover_failure(trace.decision, [receipt for _, receipt in receipts])
+    return dataclasses.replace(trace, evm_receipts=receipts, failures=() if failure is None else (failure,))
+
+
+def add_in_memory_details(trace: BundleTrace, replica: Replica) -> BundleTrace:
+    """Add the mempool status and the engine's diagnostics. This reads the replica, so call it on the trio thread."""
+    if not is_admitted(trace) and replica.is_pending(trace.bundle_id):
+        trace = BundleTrace(trace.bundle_id)  # The mempool is retrying a copy that was ordered too early.
+    held = replica.get_held(trace.bundle_id) if trace.result is None else None
+    pending = replica.engine.get_pending(trace.bundle_id)
+    return dataclasses.replace(
+        trace,
+        bundle_id=trace.bundle_id if held is None else held.id,
+        evm_bundle=held if isinstance(held, EvmBundle) else trace.evm_bundle,
+        bundle=held.bundle if isinstance(held, SignedBundle) else trace.bundle,
+        dropped=replica.get_dropped(trace.bundle_id) if held is None else None,
+        deadline=None if pending is None else pending.deadline,
+        waits=replica.engine.get_waits(trace.bundle_id),
+        failures=replica.engine.get_failures(trace.bundle_id) or trace.failures,
+    )
+
+
+def is_admitted(stored: BundleTrace | TransactionRow | None) -> bool:
+    """Return whether the store has a copy of the item that consumed its sequence number."""
+    return stored is not None and stored.result is not None and stored.result.status is not Status.INADMISSIBLE
+
+
+def _find_decision(decided: ExecutedBlock, bundle_id: Digest) -> Decision | None:
+    return next((decision for decision in decided.decisions if decision.item_id == bundle_id), None)
+
+
+def _find_plaintext(block: ExecutedBlock, encrypted: Bundle) -> Digest | None:
+    """Return the id of the plaintext that is bound to an admitted bundle, if that is an encrypted one (H5)."""
+    marker = compute_plaintext_marker(encrypted)
+    for item, result in zip(block.plaintexts if encrypted.is_encrypted else (), block.results, strict=False):
+        header = peek_bundle_header(item)
+        if marker == (_read_marker(item) if header is None else compute_plaintext_marker(header)):
+            return result.item_id
+    return None
+
+
+def _read_marker(item: bytes) -> Digest | None:
+    """Return the plaintext marker of an item's first Ethereum transaction, if it has one."""
+    if PLAINTEXT_MARKER_ADDRESS not in item:
+        return None
+    try:
+        transaction = decode_transaction(decode(item, EvmItem, "item").transactions[0], sender=bytes(ADDRESS_BYTES))
+    except (DecodeError, InvalidTransactionError):
+        return None
+    entries = (keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS)
+    return next((keys[0] for keys in entries if keys), None)
+
+
+def _find_certificates(
+    reader: BlockReader, genesis: Genesis, bundle: Bundle, row: TransactionRow
+) -> tuple[OrderedCertificate, ...]:
+    """Return the verdict certificates of a decided bundle, in log order."""
+    if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups) or row.decided_height is None:
+        return ()
+    until = min(row.decided_height, row.height + MAX_SEARCH_HEIGHTS)
+    heights = range(row.height, until + 1)
+    return tuple(found for height in heights for found in _read_certificates(reader, genesis, bundle.id, height))
+
+
+def _read_certificates(
+    reader: BlockReader, genesis: Genesis, bundle_id: Digest, height: Height
+) -> Iterator[OrderedCertificate]:
+    executed = reader.get_executed(height)
+    indices = [] if executed is None else _list_certificate_indices(executed)
+    block = reader.get_block(height) if indices else None
+    if executed is None or block is None:
+        return
+    items = reader.list_items(block)
+    for index in indices:
+        checked = _check_item(items[index], genesis)
+        if isinstance(checked, ExecutorCertificate) and _is_verdict_on(checked, bundle_id):
+            result = executed.results[index]
+            yield OrderedCertificate(height, index, result.item_id, checked, result)
+
+
+def _is_verdict_on(certificate: ExecutorCertificate, bundle_id: Digest) -> bool:
+    attestation = certificate.attestation
+    return isinstance(attestation, VerdictAttestation) and attestation.bundle_id == bundle_id
+
+
+def _list_certificate_indices(executed: ExecutedBlock) -> list[int]:
+    """Find a block's verdict certificates through the leaves of namespace 0, which give each item's kind (A2)."""
+    envelopes = next((entry.leaves for entry in executed.namespaces if entry.namespace == SYSTEM_NAMESPACE), ())
+    return [index for index, leaf in enumerate(envelopes) if _get_kind(leaf) == ItemKind.VERDICTS]
+
+
+def _get_kind(leaf: bytes) -> int:
+    try:
+        return decode_envelope_leaf(leaf).kind
+    except DecodeError:
+        return 0
+
+
+def _check_item(item: bytes, genesis: Genesis) -> CheckedItem:
+    """Decode an item of the log. Its signatures and its plaintext marker are not verified again."""
+    return check_item(item, genesis.item_rules, _accept_any_signature, _read_marker(item))
+
+
+def _accept_any_signature(public_key: bytes, message: bytes, signature: bytes) -> bool:
+    return True

@@ -1,0 +1,385 @@
+"""Run the replica's event loop under trio.
+
+The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
+from one task, which alternates between a turn of queued events and timers, and a short slice of bulk work: execution
+or signature checks. A vote therefore waits for one slice, however long the backlog is. Store reads run in worker
+threads. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from itertools import zip_longest
+from typing import Protocol, TypeAlias, TypeVar
+
+import trio
+from prometheus_client import CollectorRegistry, Histogram
+
+from sequencer.node.http.cpu_budget import Stopwatch, charge_cpu
+from sequencer.node.peers.inbox import Inbox
+from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
+from sequencer.node.store.interface import Store
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.host.effects import (
+    BanPeer,
+    Broadcast,
+    CallClient,
+    CheckItems,
+    Continue,
+    Effect,
+    InstallSnapshot,
+    LoadBatches,
+    LoadBlocks,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    PublishExecutorVotes,
+    PublishItems,
+    RaiseAlarm,
+    RespondToSubmission,
+    SaveSnapshot,
+    Send,
+    StoreCommitmentCertificate,
+    StoreEvidence,
+    StoreExecution,
+    SubmissionResult,
+    UpdateMembership,
+)
+from sequencer.protocol.host.events import (
+    Continued,
+    Event,
+    ItemsChecked,
+    ItemsSubmitted,
+    SnapshotInstalled,
+    TimerFired,
+)
+from sequencer.protocol.host.execution_api import ClientCall
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.primitives import Instant, ValidatorIndex
+from sequencer.protocol.results.executed import ExecutedBlock
+
+MAX_TURN_EVENTS = 64
+MAX_TURN_MS = 10
+"""After this time, a turn starts no further event and yields to other tasks."""
+CHECK_SLICE_SECONDS = 0.003
+"""After this time, a slice checks no further item."""
+ADMISSION_SLICE_INTERVAL = 4
+"""New transactions go first in one of this many slices, so that peers' batches cannot shut out this node's clients."""
+LOAD_THREADS = 1
+MAX_PENDING_SUBMISSIONS = 512
+MAX_PENDING_SUBMISSION_BYTES = 64 << 20
+_ROUNDING_SECONDS = 0.000_5
+"""Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
+
+LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadEpochChanges | LoadSnapshot | LoadSnapshotChunk
+_CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
+"""Requested checks, each with its results so far."""
+_T = TypeVar("_T")
+
+
+async def run_abandonable(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:
+    """Run `work` in a thread. On cancellation, stop waiting for the thread and discard its result."""
+    return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # libp2p installs outdated trio stubs.
+
+
+class Core(Protocol):
+    """The part of the `Replica` interface that the driver uses."""
+
+    def start(self, now: Instant) -> tuple[Effect, ...]: ...
+
+    def handle(self, event: Event, now: Instant) -> tuple[Effect, ...]: ...
+
+    def get_timer(self) -> int | None: ...
+
+
+class EffectSink(Protocol):
+    """Receives outgoing messages and notifications once preceding writes are complete. Methods must not block."""
+
+    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None: ...
+
+    def broadcast(self, message: PeerMessage) -> None: ...
+
+    def ban(self, peer: ValidatorIndex, reason: str) -> None: ...
+
+    def update_membership(self, membership: Membership) -> None: ...
+
+    def publish(self, items: Sequence[bytes]) -> None: ...
+
+    def publish_votes(self, votes: Sequence[ExecutorVote]) -> None: ...
+
+    def on_executed(self, block: ExecutedBlock) -> None: ...
+
+    def on_certified(self, certificate: CommitmentCertificate) -> None: ...
+
+    def on_evidence(self, evidence: Evidence) -> None: ...
+
+    def on_installed(self, commitment: Commitment) -> None:
+        """Report that a snapshot from peers has been stored."""
+
+    def on_alarm(self, reason: str) -> None:
+        """Report that the replica has stopped signing."""
+
+
+class TooManyRequests(Exception):
+    """The submissions that wait for a result have reached their limit in count or bytes."""
+
+
+class Driver:
+    """Feeds events to a replica and performs its effects."""
+
+    def __init__(
+        self,
+        core: Core,
+        store: Store,
+        sink: EffectSink,
+        rules: ItemRules,
+        verifier: Verifier,
+        registry: CollectorRegistry,
+        coalesce: Callable[[], AbstractContextManager[None]],
+        get_time_ns: Callable[[], int] = time.time_ns,
+    ) -> None:
+        self.call_client: Callable[[ClientCall], None] | None = None
+        """Must be set before `run` if the replica has an execution client."""
+        self.inbox = Inbox()
+        self.group_commit = GroupCommit(store, self._release, registry, coalesce)
+        self.counters: Counter[str] = Counter()
+        self._core = core
+        self._store = store
+        self._sink = sink
+        self._rules = rules
+        self._verifier = verifier
+        self._get_time_ns = get_time_ns
+        self._pending: dict[int, trio.Event] = {}
+        self._results: dict[int, tuple[SubmissionResult, ...]] = {}
+        self._check_seconds: dict[int, float] = {}
+        """The CPU time spent on each item of the pending submissions, by `id` because clients may send equal bytes."""
+        self._last_request = 0
+        self._pending_bytes = 0
+        self._is_executing = False
+        self._batch_checks: _CheckQueue = deque()
+        self._admission_checks: _CheckQueue = deque()
+        self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
+        self._snapshots: deque[SaveSnapshot] = deque(maxlen=1)
+        """The snapshot to save next. A newer one replaces it if the disk falls behind."""
+        self._snapshot_lock = trio.Lock()
+        self._nursery: trio.Nursery | None = None
+        self._turn_seconds = Histogram(
+            "sequencer_turn_seconds",
+            "Time for which one batch of replica events blocks the event loop.",
+            registry=registry,
+            buckets=DURATION_BUCKETS,
+        )
+
+    def _read_clocks(self) -> Instant:
+        return Instant(int(trio.current_time() * 1000), self._get_time_ns() // 1_000_000)
+
+    async def run(self) -> None:
+        """Run until cancelled. Raises `StoreError` or `InvariantViolation` if the node must stop."""
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
+            nursery.start_soon(self.group_commit.run)
+            nursery.start_soon(self._drive)
+
+    async def _drive(self) -> None:
+        self._dispatch(self._core.start(self._read_clocks()))
+        while True:
+            if not self._has_bulk_work:
+                await self.inbox.wait(self._get_deadline())
+            if self.inbox or self._get_deadline() <= trio.current_time():
+                with self._turn_seconds.time():
+                    self._run_turn()
+                await self.group_commit.wait_for_capacity()
+            if self._has_bulk_work:
+                with self._turn_seconds.time():
+                    self._run_slice()
+                await self.group_commit.wait_for_capacity()
+
+    @property
+    def _has_bulk_work(self) -> bool:
+        return bool(self._is_executing or self._batch_checks or self._admission_checks)
+
+    def _get_deadline(self) -> float:
+        timer = self._core.get_timer()
+        return float("inf") if timer is None else timer / 1000 + _ROUNDING_SECONDS
+
+    def _run_turn(self) -> None:
+        """Handle a bounded batch of queued events, then fire the timer if it is due.
+
+        Events go first so that a busy node does not time out a leader whose proposal is already in the inbox.
+        """
+        started = now = self._read_clocks()
+        effects: list[Effect] = []
+        for _ in range(MAX_TURN_EVENTS):
+            event = self.inbox.pop()
+            if event is None:
+                break
+            effects.extend(self._core.handle(event, now))
+            now = self._read_clocks()
+            if now.mono_ms - started.mono_ms >= MAX_TURN_MS:
+                break
+        timer = self._core.get_timer()
+        if timer is not None and timer <= now.mono_ms:
+            effects.extend(self._core.handle(TimerFired(), now))
+        self.counters["turns"] += 1
+        self._dispatch(effects)
+
+    def _run_slice(self) -> None:
+        """Do some bulk work, preferring the work that is closest to completion."""
+        self.counters["slices"] += 1
+        if self._admission_checks and self.counters["slices"] % ADMISSION_SLICE_INTERVAL == 0:
+            self._check(self._admission_checks)
+        elif self._is_executing:
+            self._is_executing = False
+            self._dispatch(self._core.handle(Continued(), self._read_clocks()))
+        else:
+            self._check(self._batch_checks or self._admission_checks)
+            self._batch_checks.rotate(-1)  # Batches take turns, so that a slow one cannot hold up the rest (O9).
+
+    def _check(self, queue: _CheckQueue) -> None:
+        """Decode items and verify their signatures for one slice, and report the checks that are complete."""
+        deadline = time.perf_counter() + CHECK_SLICE_SECONDS
+        while queue:
+            check, results = queue[0]
+            if len(results) < len(check.items):
+                results.append(self._check_item(check.items[len(results)]))
+            else:
+                queue.popleft()
+                self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), self._read_clocks()))
+            if time.perf_counter() >= deadline:
+                return
+
+    def _check_item(self, item: bytes) -> CheckedItem:
+        if id(item) not in self._check_seconds:
+            return check_item(item, self._rules, self._verifier)
+        stopwatch = Stopwatch()
+        result = check_item(item, self._rules, self._verifier)
+        self._check_seconds[id(item)] += stopwatch.read()
+        return result
+
+    def _charge_rejected(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
+        """Charge the RPC client for the checks of items that will pay no fee, or whose results it abandoned."""
+        seconds = 0.0
+        for item, result in zip_longest(items, results):
+            cost = self._check_seconds.pop(id(item), 0.0)
+            if result is None or result.rejection is not None or result.is_known:
+                seconds += cost
+        charge_cpu(seconds)
+
+    def _dispatch(self, effects: Sequence[Effect]) -> None:
+        """Start effects that do not depend on the disk, and submit the others to the group commit."""
+        outgoing = []
+        for effect in effects:
+            match effect:
+                case Continue():
+                    self._is_executing = True
+                case CheckItems():
+                    (self._batch_checks if effect.is_batch else self._admission_checks).append((effect, []))
+                case _:
+                    outgoing.append(effect)
+        self.group_commit.submit(outgoing)
+
+    def _release(self, effect: Effect) -> None:
+        """Perform an effect after all preceding writes are complete."""
+        match effect:
+            case Send(peer, message):
+                self._sink.send(peer, message)
+            case Broadcast(message):
+                self._sink.broadcast(message)
+            case UpdateMembership(membership):
+                self._sink.update_membership(membership)
+            case PublishItems(items):
+                self._sink.publish(items)
+            case PublishExecutorVotes(votes):
+                self._sink.publish_votes(votes)
+            case CallClient(call):  # A client must not finalize a block that this node could still lose.
+                assert self.call_client is not None
+                self.call_client(call)
+            case RespondToSubmission(request, submissions):
+                self._respond(request, submissions)
+            case LoadBlocks() | LoadBatches() | LoadEpochChanges() | LoadSnapshot() | LoadSnapshotChunk():
+                self._start(self._load, effect)
+            case InstallSnapshot(manifest):
+                self._sink.on_installed(manifest.commitment)
+                self._start(self._recover)
+            case SaveSnapshot():
+                if not self._snapshots:
+                    self._start(self._save_snapshot)
+                self._snapshots.append(effect)
+            case StoreExecution(block):
+                self._sink.on_executed(block)
+            case StoreCommitmentCertificate(certificate):
+                self._sink.on_certified(certificate)
+            case StoreEvidence(evidence):
+                self._sink.on_evidence(evidence)
+            case BanPeer(peer, reason):
+                self._sink.ban(peer, reason)
+            case RaiseAlarm(reason):
+                self._sink.on_alarm(reason)
+
+    def _start(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
+        assert self._nursery is not None
+        self._nursery.start_soon(work, *arguments)
+
+    async def _load(self, effect: LoadEffect) -> None:
+        work = partial(self._read, effect)
+        self.inbox.put_nowait(await trio.to_thread.run_sync(work, limiter=self._load_limiter))
+
+    def _read(self, effect: LoadEffect) -> Event:
+        match effect:
+            case LoadBlocks(request, from_height, count):
+                return self._store.load_blocks(request, from_height, count)
+            case LoadBatches():
+                return self._store.load_batches(effect)
+            case LoadEpochChanges():
+                return self._store.load_epoch_changes(effect)
+            case LoadSnapshot():
+                return self._store.load_snapshot(effect)
+            case LoadSnapshotChunk():
+                return self._store.load_snapshot_chunk(effect)
+
+    async def _recover(self) -> None:
+        """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
+        recovery = await trio.to_thread.run_sync(self._store.load)
+        self.inbox.put_nowait(SnapshotInstalled(recovery))
+
+    async def _save_snapshot(self) -> None:
+        # Snapshots have their own thread, so that a large one cannot delay writing a vote.
+        async with self._snapshot_lock:
+            await trio.to_thread.run_sync(self._store.save_snapshot, self._snapshots.pop())
+
+    async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""
+        if len(self._pending) >= MAX_PENDING_SUBMISSIONS or self._pending_bytes >= MAX_PENDING_SUBMISSION_BYTES:
+            self.counters["submissions_rejected"] += 1
+            raise TooManyRequests
+        self._last_request += 1
+        request, done = self._last_request, trio.Event()
+        size = sum(map(len, items))
+        self._pending[request] = done
+        self._pending_bytes += size
+        self._check_seconds.update(dict.fromkeys(map(id, items), 0.0))
+        try:
+            self.inbox.put_nowait(ItemsSubmitted(request, tuple(items)))
+            await done.wait()
+            return self._results[request]
+        finally:
+            del self._pending[request]
+            self._pending_bytes -= size
+            self._charge_rejected(items, self._results.pop(request, ()))
+
+    def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
+        if request not in self._pending:
+            self.counters["submissions_abandoned"] += 1  # The client has disconnected or timed out.
+            return
+        self._results[request] = submissions
+        self._pending[request].set()

@@ -1,0 +1,157 @@
+"""Delay the replica's effects until the writes that precede them are complete (D2).
+
+This ensures that a vote is on disk before it is sent. While the writer thread writes one group of effects, the driver
+keeps submitting new ones. These form the next group and share its syncs. After a failed write, no effect is released.
+
+The thread is fed through a queue, because `trio.to_thread.run_sync` takes several scheduler rounds per call, and each
+round can contain bulk work.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
+from queue import SimpleQueue
+
+import trio
+from prometheus_client import CollectorRegistry, Histogram
+
+from sequencer.node.store.interface import Store, StoreEffect
+from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
+
+MAX_PENDING_EFFECTS = 4_096
+MAX_PENDING_BYTES = 64 << 20
+"""The backlog, in effects or in bytes of batch payloads, at which the driver pauses the replica."""
+MAX_DEFERRED_BATCHES = 16
+MAX_DEFERRED_BYTES = 64 << 10
+"""Up to these limits, batches are written only when another effect follows them, so that they share one sync."""
+
+DURATION_BUCKETS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5)
+"""Histogram buckets, in seconds, for work that delays a vote."""
+
+
+class GroupCommit:
+    """Writes store effects in groups, and calls `release` for every effect in submission order."""
+
+    def __init__(
+        self,
+        store: Store,
+        release: Callable[[Effect], None],
+        registry: CollectorRegistry,
+        coalesce: Callable[[], AbstractContextManager[None]],
+    ) -> None:
+        """Effects that become due together are released within one `coalesce` context, so they share socket writes."""
+        self.waits = 0
+        """The number of times that the backlog paused the replica."""
+        self._write_seconds = Histogram(
+            "sequencer_store_write_seconds",
+            "Time to write and sync one group of effects.",
+            registry=registry,
+            buckets=DURATION_BUCKETS,
+        )
+        self._store = store
+        self._release = release
+        self._coalesce = coalesce
+        self._waiting: deque[Effect] = deque()
+        """The unreleased effects. The first is always a write."""
+        self._waiting_bytes = 0
+        self._deferred: list[StoreEffect] = []
+        """The waiting writes that the thread has not received yet."""
+        self._queue: SimpleQueue[list[StoreEffect]] = SimpleQueue()
+        self._drained = trio.lowlevel.ParkingLot()
+        self._stopped = trio.Event()
+        self._failure: BaseException | None = None
+
+    def submit(self, effects: Iterable[Effect]) -> None:
+        """Queue effects. An effect with no write ahead of it is released immediately."""
+        is_awaited, ready = False, []
+        for effect in effects:
+            if isinstance(effect, StoreEffect):
+                self._deferred.append(effect)
+                self._waiting_bytes += _count_payload_bytes(effect)
+            elif not self._waiting:
+                ready.append(effect)
+                continue
+            self._waiting.append(effect)
+            is_awaited = is_awaited or not isinstance(effect, PersistBatch)
+        is_due = is_awaited or self._waiting_bytes > MAX_DEFERRED_BYTES or len(self._deferred) > MAX_DEFERRED_BATCHES
+        if self._deferred and is_due:
+            self._queue.put(self._deferred)
+            self._deferred = []
+        self._release_all(ready)
+
+    async def wait_for_capacity(self) -> None:
+        """Wait until the backlog is below its limits. This is always a trio checkpoint."""
+        await trio.lowlevel.checkpoint()
+        while len(self._waiting) >= MAX_PENDING_EFFECTS or self._waiting_bytes >= MAX_PENDING_BYTES:
+            self.waits += 1
+            await self._drained.park()
+
+    async def run(self) -> None:
+        """Write and release effects until cancelled. Raises `StoreError` if a write fails."""
+        token = trio.lowlevel.current_trio_token()
+        thread = threading.Thread(target=self._write_groups, args=(token,), name="group-commit", daemon=True)
+        thread.start()
+        try:
+            await self._stopped.wait()
+        finally:
+            self._stopped.set()
+            self._queue.put([])
+            with trio.CancelScope(shield=True):  # The store must stay open until the last write has ended.
+                await trio.to_thread.run_sync(thread.join)
+        assert self._failure is not None
+        raise self._failure
+
+    def _write_groups(self, token: trio.lowlevel.TrioToken) -> None:
+        """Run the writer thread."""
+        try:
+            while True:
+                group = self._queue.get()
+                while not self._queue.empty():
+                    group += self._queue.get()
+                if self._stopped.is_set():
+                    return
+                started = time.perf_counter()
+                self._store.perform(group)
+                token.run_sync_soon(self._on_written, len(group), time.perf_counter() - started)
+        except BaseException as error:  # noqa: BLE001  # `run` raises it.
+            token.run_sync_soon(self._fail, error)
+
+    def _on_written(self, count: int, seconds: float) -> None:
+        """Release the oldest `count` writes and all effects that waited only for them."""
+        ready = []
+        try:
+            while self._waiting and not self._stopped.is_set():
+                effect = self._waiting[0]
+                if isinstance(effect, StoreEffect):
+                    if count == 0:
+                        break
+                    count -= 1
+                    self._waiting_bytes -= _count_payload_bytes(effect)
+                ready.append(self._waiting.popleft())
+            self._release_all(ready)
+        except Exception as error:  # noqa: BLE001  # Raising in this callback would crash trio itself.
+            self._fail(error)
+        self._write_seconds.observe(seconds)
+        self._drained.unpark_all()
+
+    def _release_all(self, effects: Iterable[Effect]) -> None:
+        with self._coalesce():
+            for effect in effects:
+                self._release(effect)
+
+    def _fail(self, error: BaseException) -> None:
+        self._failure = self._failure or error
+        self._stopped.set()
+
+
+def _count_payload_bytes(effect: StoreEffect) -> int:
+    match effect:
+        case PersistBatch(batch):
+            return len(batch.payload)
+        case PersistBlock(block):
+            return sum(len(batch.payload) for batch in block.batches)
+    return 0

@@ -1,0 +1,163 @@
+"""Deliver the replica's output to peers, RPC subscribers, the log and the metrics.
+
+The driver calls `Publisher` only after the writes that precede an effect are complete. `Publisher.height` is therefore
+the newest height that the RPC backend and the follower server can read from the store.
+
+A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import Counter
+from collections.abc import Sequence
+
+import trio
+from prometheus_client import CollectorRegistry, Histogram
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.node.peers.gossip import GossipBatcher
+from sequencer.node.peers.router import MessageRouter
+from sequencer.node.peers.verdict_gossip import VerdictGossip
+from sequencer.node.runtime.recent_blocks import RecentBlocks
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import Evidence, compute_evidence_id
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, ValidatorIndex
+from sequencer.protocol.results.executed import ExecutedBlock
+
+
+class Publisher:
+    """The driver's `EffectSink` in a running node."""
+
+    def __init__(
+        self,
+        router: MessageRouter,
+        gossip: GossipBatcher,
+        verdicts: VerdictGossip,
+        log: FilteringBoundLogger,
+        newest: Commitment,
+        registry: CollectorRegistry,
+    ) -> None:
+        self.height: Height = newest.height
+        """The highest height that is executed and stored."""
+        self.commitment: Digest = newest.digest
+        """The digest of this node's execution result at that height."""
+        self.update_count = 0
+        """The number of blocks, certificates and peer snapshots stored since startup."""
+        self.recent = RecentBlocks()
+        self._router = router
+        self._gossip = gossip
+        self._verdicts = verdicts
+        self._log = log
+        self._block_latency = Histogram(
+            "sequencer_block_latency_seconds",
+            "Time from a block's timestamp until it is executed and stored.",
+            registry=registry,
+        )
+        self._block_items = Histogram(
+            "sequencer_block_items", "Items per block.", registry=registry, buckets=(0, 1, 4, 16, 64, 256, 1024, 4096)
+        )
+        self._epoch_pause = Histogram(
+            "sequencer_epoch_pause_seconds",
+            "Time from storing an epoch's closing block until storing the next epoch's first block.",
+            registry=registry,
+        )
+        self._closed_at: float | None = None
+        """The time at which the newest block was stored, if it closes its epoch."""
+        self._changed = trio.lowlevel.ParkingLot()
+
+    def send(self, peer: ValidatorIndex, message: PeerMessage) -> None:
+        self._router.send(peer, message)
+
+    def broadcast(self, message: PeerMessage) -> None:
+        self._router.broadcast(message)
+
+    def ban(self, peer: ValidatorIndex, reason: str) -> None:
+        self._router.ban(peer, reason)
+
+    def update_membership(self, membership: Membership) -> None:
+        self._router.update_membership(membership)
+
+    def publish(self, items: Sequence[bytes]) -> None:
+        self._gossip.publish(items)
+
+    def publish_votes(self, votes: Sequence[ExecutorVote]) -> None:
+        self._verdicts.publish(votes)
+
+    def on_executed(self, block: ExecutedBlock) -> None:
+        if block.header.height <= self.height:
+            return  # This block was replayed during recovery.
+        self.height, self.commitment = block.header.height, block.commitment.digest
+        self.recent.add_block(block)
+        self._notify()
+        self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
+        self._block_items.observe(len(block.results))
+        self._log_block(block)
+        self._measure_epoch_pause(block.header)
+
+    def _measure_epoch_pause(self, header: BlockHeader) -> None:
+        now = trio.current_time()
+        if self._closed_at is not None:
+            pause = now - self._closed_at
+            self._epoch_pause.observe(pause)
+            self._log.info("epoch_started", epoch=header.epoch, height=header.height, pause_ms=round(pause * 1000))
+        self._closed_at = now if header.is_closing else None
+
+    def on_certified(self, certificate: CommitmentCertificate) -> None:
+        self.recent.add_certificate(certificate)
+        self._notify()
+
+    def on_evidence(self, evidence: Evidence) -> None:
+        self._log.warning(
+            "evidence_stored",
+            rule=evidence.kind.rule,
+            epoch=evidence.epoch,
+            validator=evidence.signer,
+            number=evidence.number,
+            id=compute_evidence_id(evidence).hex(),
+        )
+
+    def on_installed(self, commitment: Commitment) -> None:
+        self.height, self.commitment = commitment.height, commitment.digest
+        self.recent, self._closed_at = RecentBlocks(), None
+        self._notify()
+        self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())
+
+    def on_alarm(self, reason: str) -> None:
+        self._log.error("alarm", reason=reason)
+        self._notify()  # Waiting requests and streams must end.
+
+    def _notify(self) -> None:
+        self.update_count += 1
+        self._changed.unpark_all()
+
+    async def wait_for_update(self, seen: int) -> int:
+        """Wait until `update_count` exceeds `seen`, and return it."""
+        while self.update_count <= seen:
+            await self._changed.park()
+        return self.update_count
+
+    def _log_block(self, block: ExecutedBlock) -> None:
+        counts = Counter(result.status for result in block.results)
+        log = self._log.bind(height=block.header.height)
+        log.info(
+            "block_executed",
+            epoch=block.header.epoch,
+            view=block.header.view,
+            digest=block.header.digest.hex(),
+            commitment=block.commitment.digest.hex(),
+            committed=counts[Status.COMMIT],
+            aborted=counts[Status.ABORT],
+            inadmissible=counts[Status.INADMISSIBLE],
+        )
+        if not log.is_enabled_for(logging.DEBUG):
+            return
+        for result in block.results:
+            if result.status is not Status.INADMISSIBLE:
+                log.debug("item_executed", id=result.item_id.hex(), status=result.status.name, reason=result.reason)

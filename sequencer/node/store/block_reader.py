@@ -1,0 +1,348 @@
+"""Read-only queries of the block store, used for recovery, RPC and serving peers.
+
+A query finds a record in the SQLite index, reads it from a segment file and verifies its checksum and that it is the
+requested record. Getters return None for a record that is pruned, corrupt or not yet written.
+
+A block's *finalization* is its certificate of FINALIZE votes.
+A block without one is final because a descendant has one.
+
+A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+from sequencer.node.store.claims import ClaimReader
+from sequencer.node.store.encoding import (
+    ExecutionView,
+    Frame,
+    StoredBlock,
+    decode_batch,
+    decode_commitment_certificate,
+    decode_executed_block,
+    decode_stored_block,
+)
+from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.node.store.evm_index import FIND_EVM_BLOCKS
+from sequencer.node.store.index import wrap_sqlite_errors
+from sequencer.node.store.interface import list_header_only_heights
+from sequencer.node.store.segments import FrameLocation, SegmentReader, list_segments
+from sequencer.node.store.transaction_index import FIND_TRANSACTION, STAGES
+from sequencer.protocol.chain.batch import Batch, decode_payload
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.items.item import is_inbox_item
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.block_layout import list_block_items
+from sequencer.protocol.results.executed import ExecutedBlock
+
+MAX_SQLITE_INTEGER = 2**63 - 1
+MAX_VERIFIED_EXECUTIONS = 1_024
+MAX_EVM_BLOCKS_SCANNED = 1_024
+MAX_EVM_BLOCKS_READ = 16
+MAX_EVM_GAS_READ = 8_000_000
+"""The limits of one query for EVM blocks. A block's gas bounds its size."""
+_T = TypeVar("_T")
+
+
+class TransactionRow(NamedTuple):
+    """The height that ordered an item, and the item's current result."""
+
+    height: Height
+    result: ItemResult
+    decided_height: Height | None
+    """None while the item is pending."""
+
+
+class BlockReader:
+    """A thread-safe reader that can run concurrently with the `BlockStore` that writes the files."""
+
+    def __init__(
+        self,
+        directory: Path,
+        index_path: Path,
+        epoch_changes: EpochChangeStore,
+        claims: ClaimReader,
+        update_index: Callable[[], None],
+        is_consistent: Callable[[ExecutedBlock], bool],
+    ) -> None:
+        """Open the files. Queries first call `update_index`, so that they see every completed write."""
+        self.counters: Counter[str] = Counter(records_invalid=0)
+        self.epoch_changes = epoch_changes
+        self.claims = claims
+        self._update_index = update_index
+        self._is_consistent = is_consistent
+        self._verified: dict[int, tuple[Height, int]] = {}
+        """A direct-mapped cache with the height and hash of execution results that passed `is_consistent`."""
+        self._directory = directory
+        self._segments = SegmentReader(directory)
+        self._lock = threading.Lock()
+        with wrap_sqlite_errors("open"):
+            self._db = sqlite3.connect(f"{index_path.absolute().as_uri()}?mode=ro", uri=True, check_same_thread=False)
+
+    def get_batch(self, digest: Digest) -> Batch | None:
+        """Return the batch with this digest."""
+        frame = self._find("SELECT segment, offset, length FROM batches WHERE digest = ?", digest)
+        return self._decode(frame, decode_batch, lambda batch: batch.digest == digest and batch.is_payload_intact)
+
+    def get_stored_block(self, height: Height) -> StoredBlock | None:
+        """Return the block at `height` without its batches."""
+        frame = self._find("SELECT segment, offset, length FROM blocks WHERE height = ?", height)
+        return self._decode(frame, decode_stored_block, lambda block: block.header.height == height)
+
+    def get_block(self, height: Height) -> FinalizedBlock | None:
+        """Return the block at `height` with its batches, or None if any part is unreadable."""
+        stored = self.get_stored_block(height)
+        if stored is None:
+            return None
+        batches = tuple(self.get_batch(digest) for digest in stored.batches)
+        readable = tuple(batch for batch in batches if batch is not None)
+        if len(readable) < len(batches):
+            return None
+        return FinalizedBlock(stored.header, stored.finalization, readable, stored.shares)
+
+    def get_blocks(self, from_height: Height, count: int, max_bytes: int) -> tuple[FinalizedBlock, ...]:
+        """Return consecutive blocks for a peer that is catching up (R2).
+
+        The peer can verify blocks only up to a finalization. The payload limit `max_bytes` therefore applies only once
+        the result contains one. If none of the `count` blocks has one, header-only blocks that lead to the next
+        finalization are appended. A closing block counts as having one, and ends the result (E6).
+        """
+        blocks: list[FinalizedBlock] = []
+        size = 0
+        for block in self.iterate_blocks(from_height, from_height + count):
+            size += sum(len(batch.payload) for batch in block.batches)
+            if size > max_bytes and any(earlier.finalization is not None for earlier in blocks):
+                break
+            blocks.append(block)
+            if block.header.is_closing:
+                return tuple(blocks)
+        if len(blocks) == count and all(block.finalization is None for block in blocks):
+            blocks.extend(self._get_header_only_blocks(from_height, count))
+        return tuple(blocks)
+
+    def _get_header_only_blocks(self, from_height: Height, count: int) -> list[FinalizedBlock]:
+        """Return header-only blocks from the end of the range to the next finalization, or [] if any is missing."""
+        rows = self._query(
+            "SELECT height FROM blocks WHERE (has_finalization OR is_closing) AND height >= ? ORDER BY height LIMIT 1",
+            from_height + count,
+        )
+        if not rows:
+            return []
+        stored = [self.get_stored_block(height) for height in list_header_only_heights(from_height, count, rows[0][0])]
+        readable = [FinalizedBlock(block.header, block.finalization, ()) for block in stored if block is not None]
+        return readable if len(readable) == len(stored) else []
+
+    def iterate_blocks(self, from_height: Height, until_height: Height) -> Iterator[FinalizedBlock]:
+        """Lazily yield the blocks in `range(from_height, until_height)`, stopping at the first unreadable one."""
+        for height in range(from_height, until_height):
+            block = self.get_block(height)
+            if block is None:
+                return
+            yield block
+
+    def list_items(self, block: FinalizedBlock) -> tuple[bytes, ...]:
+        """Return an executed block's items by index, including its plaintexts and inbox entries (B4, H8)."""
+        items = tuple(item for batch in block.batches for item in decode_payload(batch.payload))
+        executed = self.get_executed(block.header.height) if block.shares or any(map(is_inbox_item, items)) else None
+        return items if executed is None else list_block_items(executed, items)
+
+    def get_executed(self, height: Height) -> ExecutedBlock | None:
+        """Return the result of executing the block at `height`."""
+        frame = self._find_verified_execution(height)
+        return None if frame is None else decode_executed_block(frame.body)
+
+    def get_certificate(self, height: Height) -> CommitmentCertificate | None:
+        """Return the commitment certificate for exactly `height`."""
+        return self._find_certificate("= ?", height)
+
+    def get_certificate_covering(self, height: Height) -> CommitmentCertificate | None:
+        """Return the certificate of the lowest certified height ≥ `height` in the same epoch."""
+        certificate = self._find_certificate(">= ? ORDER BY height LIMIT 1", height)
+        if certificate is None or certificate.height == height:
+            return certificate
+        rows = self._query("SELECT epoch FROM blocks WHERE height = ?", height)
+        if not rows or rows[0][0] == certificate.epoch:
+            return certificate
+        change = self.epoch_changes.get(rows[0][0])
+        return None if change is None else change.certificate
+
+    def get_newest_certificate(self, max_height: Height) -> CommitmentCertificate | None:
+        """Return the certificate of the highest certified height ≤ `max_height`."""
+        return self._find_certificate("<= ? ORDER BY height DESC LIMIT 1", max_height)
+
+    def _find_certificate(self, condition: str, height: Height) -> CommitmentCertificate | None:
+        rows = self._query(f"SELECT * FROM certificates WHERE height {condition}", height)
+        frame = self._read(FrameLocation(*rows[0][1:])) if rows else None
+        return self._decode(frame, decode_commitment_certificate, lambda found: found.height == rows[0][0])
+
+    def get_transaction(self, item_id: Digest) -> TransactionRow | None:
+        """Return an item's result. If the item was ordered repeatedly, an admitted copy takes precedence.
+
+        The hash of an included Ethereum transaction gives the result of its bundle.
+        """
+        rows = self._query(FIND_TRANSACTION, item_id)
+        if not rows:
+            return None
+        height, stage = rows[0]
+        execution = self._view_execution(height)
+        if execution is None:
+            return None
+        row = self._find_result(execution, height, stage, item_id)
+        for sealed in () if row else execution.decode_evm_blocks():
+            if (index := sealed.find_transaction(item_id)) is not None:
+                return self._find_result(execution, height, stage, sealed.transactions[index].item_id)
+        return row
+
+    def _find_result(
+        self, execution: ExecutionView, height: Height, stage: int, item_id: Digest
+    ) -> TransactionRow | None:
+        for result in execution.decode_results():
+            if result.item_id == item_id and STAGES[result.status] == stage:
+                return TransactionRow(height, result, None if result.status is Status.PENDING else height)
+        for decision in execution.decode_decisions():
+            if decision.item_id == item_id:
+                result = ItemResult(decision.ordered_index, item_id, decision.status, decision.reason, decision.fee)
+                return TransactionRow(decision.ordered_height, result, height)
+        return None
+
+    def find_evm_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
+        """Return the rollup's block that has this hash or contains a transaction with this hash."""
+        rows = self._query(FIND_TRANSACTION, digest)
+        block = self._get_evm_block(rollup, rows[0][0]) if rows else None
+        return block if block and (block.hash == digest or block.find_transaction(digest) is not None) else None
+
+    def get_evm_blocks(
+        self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]
+    ) -> tuple[list[EvmBlock], int]:
+        """Return the blocks in a prefix of `numbers` whose Bloom filter is wanted, and the end of that prefix.
+
+        The prefix ends at a limit or at the first block that is missing.
+        """
+        blocks: list[EvmBlock] = []
+        end, gas = numbers.start, 0
+        rows = self._query(FIND_EVM_BLOCKS, rollup, end, min(numbers.stop, end + MAX_EVM_BLOCKS_SCANNED))
+        for number, height, bloom in rows:
+            if number != end or len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
+                break
+            if is_wanted(int.from_bytes(bloom)):
+                block = self._get_evm_block(rollup, height)
+                if block is None or block.header.number != number:
+                    break
+                blocks.append(block)
+                gas += block.header.gas_used
+            end += 1
+        return blocks, end
+
+    def _get_evm_block(self, rollup: RollupId, height: Height) -> EvmBlock | None:
+        execution = self._view_execution(height)
+        sealed = [] if execution is None else execution.decode_evm_blocks()
+        return next((block for block in sealed if block.rollup == rollup), None)
+
+    def get_admitted_items(self, header: BlockHeader) -> frozenset[int]:
+        """Return the indices of the items that this block's stored execution admitted, or none if it is missing."""
+        execution = self._view_execution(header.height)
+        if execution is None or execution.decode_header() != header:
+            return frozenset()
+        return frozenset(each.index for each in execution.decode_results() if each.status is not Status.INADMISSIBLE)
+
+    def _view_execution(self, height: Height) -> ExecutionView | None:
+        frame = self._find_verified_execution(height)
+        return None if frame is None else ExecutionView(frame.body)
+
+    def _find_verified_execution(self, height: Height) -> Frame | None:
+        def is_valid(block: ExecutedBlock) -> bool:
+            return block.header.height == height and self._is_consistent(block)
+
+        frame = self._find("SELECT segment, offset, length FROM executed WHERE height = ?", height)
+        slot, fingerprint = height % MAX_VERIFIED_EXECUTIONS, (height, hash(frame))
+        if self._verified.get(slot) != fingerprint and self._decode(frame, decode_executed_block, is_valid) is None:
+            return None
+        self._verified[slot] = fingerprint
+        return frame
+
+    def _decode(self, frame: Frame | None, decode: Callable[[bytes], _T], is_valid: Callable[[_T], bool]) -> _T | None:
+        """Return a frame's record. One that is wrong in spite of its checksum is counted and treated as missing."""
+        if frame is None:
+            return None
+        with suppress(DecodeError):
+            if is_valid(record := decode(frame.body)):
+                return record
+        with self._lock:
+            self.counters["records_invalid"] += 1
+        return None
+
+    def get_oldest_executed_height(self) -> Height | None:
+        """Return the lowest height with an execution result. Once one is indexed, this never waits for indexing."""
+        query = "SELECT height FROM executed WHERE height > ? ORDER BY height LIMIT 1"
+        rows = self._query_indexed(query, 0) or self._query(query, 0)
+        return rows[0][0] if rows else None
+
+    def get_block_heights(self) -> tuple[Height, Height]:
+        """Return the lowest and highest stored block heights, or the empty range (1, 0)."""
+        return self._get_range("blocks")
+
+    def get_executed_heights(self) -> tuple[Height, Height]:
+        """Return the lowest and highest heights with an execution result, or the empty range (1, 0)."""
+        return self._get_range("executed")
+
+    def get_finalized_heights(self, count: int = 64) -> list[Height]:
+        """Return the heights of the newest `count` blocks that have a finalization, newest first."""
+        rows = self._query("SELECT height FROM blocks WHERE has_finalization ORDER BY height DESC LIMIT ?", count)
+        return [height for (height,) in rows]
+
+    def get_unordered_batches(self) -> tuple[Batch, ...]:
+        """Return the batches that are in no stored block, sorted by epoch, lane, position and write order."""
+        rows = self._query(
+            "SELECT segment, offset, length FROM batches WHERE height IS NULL AND lane >= ? "
+            "ORDER BY epoch, lane, position, segment, offset",
+            0,
+        )
+        frames = (self._read(FrameLocation(*row)) for row in rows)
+        batches = (self._decode(frame, decode_batch, lambda batch: batch.is_payload_intact) for frame in frames)
+        return tuple(batch for batch in batches if batch is not None)
+
+    def close(self) -> None:
+        """Close the files."""
+        with self._lock:
+            self._segments.close()
+            self._db.close()
+
+    def _get_range(self, table: str) -> tuple[Height, Height]:
+        # SQLite would scan the whole table for two aggregates in one SELECT.
+        query = f"SELECT MIN(height), (SELECT MAX(height) FROM {table}) FROM {table} WHERE height > ?"
+        lowest, highest = self._query(query, 0)[0]
+        return (1, 0) if lowest is None else (lowest, highest)
+
+    def _find(self, query: str, key: int | bytes) -> Frame | None:
+        rows = self._query(query, key)
+        return self._read(FrameLocation(*rows[0])) if rows else None
+
+    def _query(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
+        self._update_index()
+        return self._query_indexed(query, *keys)
+
+    def _query_indexed(self, query: str, *keys: int | bytes) -> list[tuple[Any, ...]]:
+        """Run a query. Integer parameters are clamped, because a peer's u64 can overflow SQLite's i64."""
+        parameters = [min(key, MAX_SQLITE_INTEGER) if isinstance(key, int) else key for key in keys]
+        with self._lock, wrap_sqlite_errors("read"):
+            return self._db.execute(query, parameters).fetchall()
+
+    def _read(self, location: FrameLocation) -> Frame | None:
+        with self._lock:
+            return self._segments.read(location)
+
+    def close_removed_segments(self) -> None:
+        """Close segment files that the writer has removed."""
+        with self._lock:
+            self._segments.close_except(set(list_segments(self._directory)))

@@ -1,0 +1,310 @@
+"""Writes and prunes batches, blocks, execution results and commitment certificates for `NodeStore`.
+
+Each value is appended to a *segment* file as a checksummed *frame*. Its location then waits in a backlog until
+`update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The segments are the source of truth.
+At startup the index is updated or rebuilt from them. Corrupt frames are counted and dropped, because the node can fetch
+their contents from peers.
+
+A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import groupby
+from pathlib import Path
+from typing import TypeAlias
+
+from sequencer.node.store.disk import Disk, remove_file
+from sequencer.node.store.encoding import (
+    Frame,
+    FrameKind,
+    StoredBlock,
+    VoteLogPosition,
+    decode_batch,
+    decode_commitment_certificate,
+    decode_executed_block,
+    decode_stored_block,
+    encode_executed_block,
+    encode_frame,
+    make_stored_block,
+)
+from sequencer.node.store.index import BatchSlot, BlockIndex, CorruptIndexError
+from sequencer.node.store.segments import (
+    MAX_SEGMENT_BYTES,
+    FrameLocation,
+    SegmentReader,
+    SegmentWriter,
+    iterate_segments_from,
+    list_segments,
+)
+from sequencer.protocol.chain.batch import Batch, BatchHeader
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError, StoreError
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.executed import ExecutedBlock
+
+BLOCK_DIRECTORY = "blocks"
+MAX_BACKLOG_FRAMES = 8_192
+MAX_BACKLOG_BYTES = 16 << 20
+"""Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
+
+StoredValue: TypeAlias = Batch | FinalizedBlock | ExecutedBlock | CommitmentCertificate
+_IndexedValue: TypeAlias = BatchHeader | StoredBlock | ExecutedBlock | CommitmentCertificate
+_Entry: TypeAlias = tuple[_IndexedValue, FrameLocation]
+
+_DECODERS: dict[int, Callable[[bytes], _IndexedValue]] = {
+    FrameKind.BATCH: lambda body: decode_batch(body).header,
+    FrameKind.BLOCK: decode_stored_block,
+    FrameKind.EXECUTED: decode_executed_block,
+    FrameKind.COMMITMENT_CERTIFICATE: decode_commitment_certificate,
+}
+
+
+class BlockStore:
+    """One thread at a time may call `write` or `check_unordered_batches`. Any thread may index and prune meanwhile."""
+
+    def __init__(
+        self, home: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES, max_segment_heights: int = 2**62
+    ) -> None:
+        self.directory = home / BLOCK_DIRECTORY
+        self.index_path = home / "index.sqlite"
+        self.counters: Counter[str] = Counter()
+        """The number of corruptions and repairs, by kind."""
+        self._index_lock = threading.RLock()
+        self._append_lock = threading.Lock()
+        """Guards the active segment. A thread that holds it must not wait for the index."""
+        self._has_failed = False
+        self._has_unsynced_frames = False
+        self._backlog: deque[_Entry] = deque()
+        self._appended_bytes = self._indexed_bytes = 0
+        self._unordered: dict[Digest, BatchSlot] = {}
+        """The slot of each stored batch that a block can still include. The lane windows bound them."""
+        self._max_segment_heights = max_segment_heights
+        self._segment_start_height = 0
+        self._top_height = 0
+        with ExitStack() as opened:
+            self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
+            opened.callback(self._writer.close)
+            self._index = self._open_index()
+            opened.callback(self._index.close)
+            self._index_tail()
+            self._remove_orphan_segments()
+            self.check_unordered_batches()
+            self._opened = opened.pop_all()
+
+    def _open_index(self) -> BlockIndex:
+        if not self.index_path.exists() and self._writer.end > FrameLocation(1, 0, 0):
+            return self._replace_index("index_missing")
+        try:
+            index = BlockIndex(self.index_path)
+            reason = self._find_mismatch(index)
+        except CorruptIndexError as error:
+            return self._replace_index("index_altered" if error.check == "index.checksum" else "index_unreadable")
+        if reason is not None:
+            index.close()
+            return self._replace_index(reason)
+        return index
+
+    def _find_mismatch(self, index: BlockIndex) -> str | None:
+        """Return the counter name for an inconsistency that requires rebuilding the index, or None."""
+        end = index.get_indexed_end()
+        if end is not None and end > self._writer.end:
+            return "index_ahead"
+        # A power loss can roll back the index's last pruning after the segment files were deleted.
+        return None if set(index.get_segment_numbers()) <= set(self.get_segment_numbers()) else "index_unpruned"
+
+    def _replace_index(self, reason: str) -> BlockIndex:
+        self.counters[reason] += 1
+        for suffix in ("", "-wal", "-shm"):
+            remove_file(self.index_path.with_name(self.index_path.name + suffix))
+        return BlockIndex(self.index_path)
+
+    def _index_tail(self) -> None:
+        """Index the frames that the index lacks, and truncate a corrupt tail of the active segment."""
+        start = self._index.get_indexed_end() or FrameLocation(0, 0, 0)
+        for number, frames, size in iterate_segments_from(self.directory, start):
+            offset = start.offset if number == start.segment else 0
+            valid_bytes = frames[-1].offset + frames[-1].length if frames else offset
+            if valid_bytes < size:
+                self.counters["segments_corrupt"] += 1
+                if number == self._writer.number:
+                    self._writer.truncate(valid_bytes)
+            entries = (
+                (value, FrameLocation(number, frame.offset, frame.length))
+                for frame in frames
+                if (value := self._decode_frame(frame)) is not None
+            )
+            self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
+
+    def _remove_orphan_segments(self) -> None:
+        """Delete segments that were pruned from the index just before a crash."""
+        known = set(self._index.get_segment_numbers())
+        for number in self.get_segment_numbers():
+            if number < self._writer.number and number not in known:
+                self.counters["segments_orphaned"] += 1
+                self._writer.remove(number)
+
+    def _decode_frame(self, frame: Frame) -> _IndexedValue | None:
+        decoder = _DECODERS.get(frame.kind)
+        try:
+            return None if decoder is None else decoder(frame.body)
+        except DecodeError:
+            self.counters["frames_undecodable"] += 1
+            return None
+
+    def update_index(self) -> None:
+        """Index all frames whose write has completed."""
+        if not self._backlog:
+            return
+        with self._index_lock:
+            for number, group in groupby(self._backlog.copy(), lambda entry: entry[1].segment):
+                entries = list(group)
+                last = entries[-1][1]
+                self._index_entries(entries, FrameLocation(number, last.offset + last.length, 0))
+                # Entries leave the backlog only now, so an empty backlog proves that the index is complete.
+                for _ in entries:
+                    self._backlog.popleft()
+                self._indexed_bytes += _count_held_bytes(entries)
+
+    @contextmanager
+    def lock_index(self) -> Iterator[BlockIndex]:
+        """Verify the index, bring it up to date and yield it for exclusive use."""
+        with self._index_lock:
+            self._index.verify()
+            self.update_index()
+            yield self._index
+
+    def _index_entries(self, entries: Iterable[_Entry], end: FrameLocation) -> None:
+        with self._index.transaction():
+            self._index.set_indexed_end(end, max((self._index_value(*entry) for entry in entries), default=0))
+
+    def _index_value(self, value: _IndexedValue, location: FrameLocation) -> Height:
+        """Index one value and return its height, or 0 for a batch."""
+        match value:
+            case BatchHeader():
+                self._index.put_batch(value, location)
+                return 0
+            case StoredBlock(header=header):
+                self._index.put_block(value, location)
+                return header.height
+            case ExecutedBlock(header=header):
+                self._index.put_executed(value, location)
+                return header.height
+            case CommitmentCertificate(height=height):
+                self._index.put_certificate(height, location)
+                return height
+
+    def check_unordered_batches(self) -> None:
+        """Find the intact batches that no block contains. Corrupt ones are unindexed and can be stored again."""
+        self._unordered = {}
+        with self.lock_index() as index, closing(SegmentReader(self.directory)) as reader:
+            for digest, slot, location in index.get_unordered_batches():
+                if not _is_intact_batch(reader.read(location)):
+                    self.counters["frames_unreadable"] += 1
+                    index.clear_batch_location(digest)
+                else:
+                    self._unordered[digest] = slot
+
+    def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
+        """Append the values, and make the store durable if `sync` is set. `position` is the vote log's durable end."""
+        self._append([frame for value in values for frame in self._encode(value, position)], sync=sync)
+        if len(self._backlog) > MAX_BACKLOG_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_BACKLOG_BYTES:
+            self.update_index()
+
+    def _encode(self, value: StoredValue, position: VoteLogPosition) -> Iterator[tuple[_IndexedValue, bytes]]:
+        """Yield a value's frames. A batch that is already stored needs none."""
+        match value:
+            case Batch(header=header):
+                if header.digest not in self._unordered:
+                    self._unordered[header.digest] = BatchSlot(header.epoch, header.lane, header.position)
+                    yield header, encode_frame(FrameKind.BATCH, encode(value))
+            case FinalizedBlock(header=finalized):
+                for batch in value.batches:
+                    yield from self._encode(batch, position)
+                self._unordered = {key: slot for key, slot in self._unordered.items() if slot.is_open_after(finalized)}
+                self._top_height = max(self._top_height, value.header.height)
+                stored = make_stored_block(value, position)
+                yield stored, encode_frame(FrameKind.BLOCK, encode(stored))
+            case ExecutedBlock():
+                yield value, encode_frame(FrameKind.EXECUTED, encode_executed_block(value))
+            case CommitmentCertificate():
+                yield value, encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(value))
+
+    def _append(self, frames: Sequence[tuple[_IndexedValue, bytes]], *, sync: bool) -> None:
+        if not frames and not (sync and self._has_unsynced_frames):
+            return
+        with self._append_lock:
+            if self._has_failed:
+                raise StoreError("the store stopped after an earlier failure", check="store.stopped")
+            self._has_failed = True  # An exception leaves this set, so that no other thread retries the sync (D2).
+            entries = [(value, self._writer.append(frame)) for value, frame in frames]
+            self._writer.write(sync)
+            self._has_unsynced_frames = not sync
+            self._appended_bytes += _count_held_bytes(entries)
+            self._backlog.extend(entries)
+            self._rotate()
+            self._has_failed = False
+
+    def _rotate(self) -> None:
+        """Start a new segment if the active one is full, or spans so many heights that it would delay pruning."""
+        if self._segment_start_height == 0:
+            self._segment_start_height = self._top_height
+        is_old = self._top_height >= self._segment_start_height + self._max_segment_heights
+        if self._writer.rotate_if_full(force=is_old):
+            self._segment_start_height = self._top_height
+
+    def prune(self, query_floor: Height, block_floor: Height) -> bool:
+        """Prune old data, and return whether a segment was deleted.
+
+        Args:
+            query_floor: The lowest height whose execution results and certificates are retained.
+            block_floor: The lowest height whose blocks and batches are retained.
+        """
+        with self.lock_index() as index:
+            with index.transaction():
+                index.prune(query_floor, block_floor)
+            expired = index.get_segments_below(min(query_floor, block_floor))
+            for number in expired:
+                self._copy_live_frames(number)
+                index.delete_segment(number)
+        for number in expired:
+            self._writer.remove(number)
+        return bool(expired)
+
+    def _copy_live_frames(self, number: int) -> None:
+        """Durably copy frames that are still indexed, such as unordered batches, out of an expired segment."""
+        copies = []
+        with closing(SegmentReader(self.directory)) as reader:
+            for frame in map(reader.read, self._index.get_live_frames(number)):
+                if frame is None:
+                    self.counters["frames_unreadable"] += 1
+                elif (value := self._decode_frame(frame)) is not None:
+                    copies.append((value, encode_frame(frame.kind, frame.body)))
+        self._append(copies, sync=True)
+        self.update_index()
+
+    def get_segment_numbers(self) -> list[int]:
+        """Return the numbers of the segments on disk."""
+        return list_segments(self.directory)
+
+    def close(self) -> None:
+        """Update the index and close the files. If the update fails, the next startup repeats it."""
+        with self._index_lock, self._opened, suppress(StoreError):
+            self.update_index()
+
+
+def _count_held_bytes(entries: Iterable[_Entry]) -> int:
+    return sum(location.length for value, location in entries if not isinstance(value, BatchHeader))
+
+
+def _is_intact_batch(frame: Frame | None) -> bool:
+    try:
+        return frame is not None and decode_batch(frame.body).is_payload_intact
+    except DecodeError:
+        return False

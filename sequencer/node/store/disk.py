@@ -1,0 +1,179 @@
+"""File operations for the store. Tests inject a sync function into `Disk` to simulate failures.
+
+A failed sync must never be retried. The kernel may have discarded the dirty pages, so a second sync could succeed
+without storing them. The resulting `StoreError` stops the node instead (D2).
+"""
+
+from __future__ import annotations
+
+import enum
+import errno
+import fcntl
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from sequencer.protocol.errors import StoreError
+
+PAGE_BYTES = 4_096
+"""Recovery reads one page at a time, because a bad sector fails the whole read that includes it."""
+SyncFile = Callable[[int], None]
+"""A function that syncs a file descriptor's data or raises `OSError`."""
+
+
+def sync_data(descriptor: int, *, with_metadata: bool = False) -> None:
+    """Flush a file or directory to permanent storage, or raise `OSError`."""
+    if (full_fsync := getattr(fcntl, "F_FULLFSYNC", None)) is not None:
+        fcntl.fcntl(descriptor, full_fsync)  # On macOS, `fsync` leaves the data in the drive's volatile cache.
+    elif with_metadata or sys.platform != "linux":
+        os.fsync(descriptor)
+    else:
+        os.fdatasync(descriptor)
+
+
+class Durability(enum.Enum):
+    """The failures that synced data survives (D2)."""
+
+    FSYNC = "fsync"
+    """Data survives a process crash and a power loss."""
+    OS = "os"
+    """Syncs are skipped, so data survives only a process crash."""
+
+
+@contextmanager
+def wrap_os_errors(action: str, path: Path) -> Iterator[None]:
+    """Convert `OSError` to a `StoreError` that names the action and the path."""
+    try:
+        yield
+    except OSError as error:
+        raise StoreError(f"cannot {action} {path}: {error.strerror or error}", check=f"disk.{action}") from error
+
+
+class Disk:
+    """Syncs and replaces files with the configured durability."""
+
+    def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile = sync_data) -> None:
+        self.durability = durability
+        self.sync_count = 0
+        """The number of successful file syncs, excluding directories."""
+        self._sync_file = sync_file
+
+    def sync(self, descriptor: int) -> None:
+        """Make the file's data durable, unless durability is `os`."""
+        if self.durability is Durability.FSYNC:
+            self._sync_file(descriptor)
+            self.sync_count += 1
+
+    def sync_directory(self, directory: Path) -> None:
+        """Make file creations and renames in a directory durable."""
+        if self.durability is Durability.OS:
+            return
+        with wrap_os_errors("sync", directory):
+            descriptor = os.open(directory, os.O_RDONLY)
+            try:
+                sync_data(descriptor, with_metadata=True)
+            finally:
+                os.close(descriptor)
+
+    def rewrite(self, path: Path) -> None:
+        """Rewrite a file in place and sync it. Do nothing if it is missing or has a bad sector.
+
+        After a failed sync, the page cache can hold data that is marked clean but never reached the disk. Writing the
+        data again ensures that everything that recovery reads is durable.
+        """
+        if self.durability is Durability.OS or not path.exists():
+            return
+        with wrap_os_errors("rewrite", path), path.open("r+b", buffering=0) as file:
+            data = try_read(file.readall)
+            if data is None:
+                return
+            file.seek(0)
+            write_all(file.fileno(), data)
+            self.sync(file.fileno())
+
+    def replace(self, path: Path, *parts: bytes) -> None:
+        """Atomically and durably create or replace the file at `path`."""
+        temporary = path.with_name(path.name + ".tmp")
+        with wrap_os_errors("write", temporary):
+            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+            try:
+                for part in parts:
+                    write_all(descriptor, part)
+                self.sync(descriptor)
+            finally:
+                os.close(descriptor)
+            os.replace(temporary, path)
+        self.sync_directory(path.parent)
+
+
+class AppendFile:
+    """An append-only file, which is created if necessary. I/O failures raise `StoreError`."""
+
+    def __init__(self, path: Path, disk: Disk) -> None:
+        self.path = path
+        self._disk = disk
+        with wrap_os_errors("open", path):
+            is_new = not path.exists()
+            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+            self.size = os.fstat(self._descriptor).st_size
+        if is_new:
+            disk.sync_directory(path.parent)
+
+    def write(self, data: bytes) -> None:
+        """Append `data` without syncing it."""
+        with wrap_os_errors("write", self.path):
+            write_all(self._descriptor, data)
+        self.size += len(data)
+
+    def sync(self) -> None:
+        """Make all appended data durable."""
+        with wrap_os_errors("sync", self.path):
+            self._disk.sync(self._descriptor)
+
+    def truncate(self, size: int) -> None:
+        """Durably truncate the file to `size` bytes."""
+        with wrap_os_errors("truncate", self.path):
+            os.ftruncate(self._descriptor, size)
+            self._disk.sync(self._descriptor)
+        self.size = size
+
+    def close(self) -> None:
+        """Close the file if it is still open."""
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1
+
+
+def try_read(read: Callable[[], bytes]) -> bytes | None:
+    """Return `read()`, or None on a bad sector (EIO), which callers treat as corruption. Other errors propagate."""
+    try:
+        return read()
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return None
+
+
+def read_until_bad_sector(descriptor: int, offset: int) -> bytes:
+    """Read from `offset` to the end of the file or the first bad sector."""
+    pages: list[bytes] = []
+    while page := try_read(partial(os.pread, descriptor, PAGE_BYTES - offset % PAGE_BYTES, offset)):
+        pages.append(page)
+        offset += len(page)
+    return b"".join(pages)
+
+
+def write_all(descriptor: int, data: bytes) -> None:
+    """Write all of `data`, continuing after short writes, or raise `OSError`."""
+    view = memoryview(data)
+    while view:
+        view = view[os.write(descriptor, view) :]
+
+
+def remove_file(path: Path) -> None:
+    """Delete a file if it exists."""
+    with wrap_os_errors("remove", path):
+        path.unlink(missing_ok=True)

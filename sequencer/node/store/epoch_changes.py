@@ -1,0 +1,69 @@
+"""The proofs of epoch changes, which are never pruned because light clients and new nodes need all of them (E5).
+
+Each proof is one file with one checksummed frame. It is written atomically, and all nodes hold equivalent files.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+
+from sequencer.node.store.disk import Disk, try_read, wrap_os_errors
+from sequencer.node.store.encoding import FrameKind, encode_frame, read_frame
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.primitives import Epoch
+
+
+class EpochChangeStore:
+    """A directory of proofs. Any thread may read, but calls to `save` must not overlap."""
+
+    def __init__(self, directory: Path, disk: Disk) -> None:
+        self.counters: Counter[str] = Counter(epoch_changes_corrupt=0)
+        self.directory = directory
+        self._disk = disk
+        with wrap_os_errors("create", directory):
+            directory.mkdir(exist_ok=True)
+        # A crash may have left a rename unsynced, and the node is about to rely on the file.
+        disk.sync_directory(directory)
+        disk.sync_directory(directory.parent)
+        self.end: Epoch = max((int(path.stem) + 1 for path in directory.glob("[0-9]" * 12 + ".proof")), default=0)
+        """One more than the highest stored epoch."""
+
+    def save(self, change: EpochChange) -> None:
+        """Store a proof durably."""
+        self._disk.replace(self._get_path(change.epoch), encode_frame(FrameKind.EPOCH_CHANGE, encode(change)))
+        self.end = max(self.end, change.epoch + 1)
+
+    def get(self, epoch: Epoch) -> EpochChange | None:
+        """Return the proof that `epoch` has ended, or None if it is missing or corrupt."""
+        path = self._get_path(epoch)
+        with wrap_os_errors("read", path):
+            if epoch >= self.end or not path.exists():
+                return None
+            frame = read_frame(try_read(path.read_bytes) or b"", 0)
+        with suppress(DecodeError):
+            if frame is not None and (change := decode(frame.body, EpochChange, "epoch_change")).epoch == epoch:
+                return change
+        self.counters["epoch_changes_corrupt"] += 1
+        return None
+
+    def get_range(self, first: Epoch, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
+        """Return up to `count` consecutive proofs. All but the first must fit in `max_bytes`."""
+        changes: list[EpochChange] = []
+        while len(changes) < count and (change := self.get(first + len(changes))) is not None:
+            max_bytes -= len(encode(change))
+            if changes and max_bytes < 0:
+                break
+            changes.append(change)
+        return tuple(changes)
+
+    def get_newest(self, count: int) -> tuple[EpochChange, ...]:
+        """Return the readable ones among the newest `count` proofs, in order of epoch."""
+        changes = map(self.get, range(max(0, self.end - count), self.end))
+        return tuple(change for change in changes if change is not None)
+
+    def _get_path(self, epoch: Epoch) -> Path:
+        return self.directory / f"{epoch:012d}.proof"

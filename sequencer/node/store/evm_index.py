@@ -1,0 +1,29 @@
+"""The table of the SQLite index that locates the blocks of EVM rollups, which are stored in EXECUTED frames.
+
+Blocks are found by number here, and by their own or a transaction's hash through `transaction_index`. The Bloom filter
+lets a search for logs skip a block without reading it.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+
+from sequencer.protocol.results.executed import ExecutedBlock
+
+SCHEMA = """
+CREATE TABLE evm_blocks (
+    height INTEGER, rollup INTEGER, number INTEGER NOT NULL, bloom BLOB NOT NULL,
+    PRIMARY KEY (height, rollup)) WITHOUT ROWID;
+CREATE INDEX evm_blocks_by_number ON evm_blocks (rollup, number);
+"""
+
+FIND_EVM_BLOCKS = """
+SELECT number, height, bloom FROM evm_blocks WHERE rollup = ? AND number >= ? AND number < ? ORDER BY number
+"""
+
+
+def put_evm_blocks(db: sqlite3.Connection, block: ExecutedBlock) -> None:
+    """Index the EVM blocks that were sealed at one height. The filter of a block without logs takes no space."""
+    for sealed in block.evm_blocks:
+        row = block.header.height, sealed.rollup, sealed.header.number, sealed.header.logs_bloom.lstrip(b"\0")
+        db.execute("INSERT OR REPLACE INTO evm_blocks VALUES (?, ?, ?, ?)", row)

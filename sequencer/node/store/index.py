@@ -1,0 +1,335 @@
+"""The SQLite index of the block store. `BlockStore` updates it and `BlockReader` queries it.
+
+It maps digests and heights to *frames* (records) in the append-only *segment* files, and item ids to heights. It can be
+deleted and rebuilt from the segments, so commits are not synced. Each commit records how far the segments are indexed,
+which lets startup replay any updates lost in a power failure.
+
+In `batches`, a NULL height means that no stored block contains the batch. Segment -1 marks a placeholder for a batch
+whose frame is corrupt or not yet indexed.
+
+A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A block's cut holds the
+last ordered batch of each lane. A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from sequencer.node.store import evm_index, index_checksum, transaction_index
+from sequencer.node.store.encoding import StoredBlock, VoteLogPosition
+from sequencer.node.store.segments import FrameLocation
+from sequencer.protocol.chain.batch import BatchHeader
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.primitives import Cut, Digest, Epoch, Height, Position, ValidatorIndex
+from sequencer.protocol.results.executed import ExecutedBlock
+
+SCHEMA_VERSION = 7
+
+_SCHEMA = f"""
+CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE segments (number INTEGER PRIMARY KEY, top_height INTEGER NOT NULL, size INTEGER NOT NULL);
+CREATE TABLE batches (
+    digest BLOB PRIMARY KEY, epoch INTEGER NOT NULL, lane INTEGER NOT NULL, position INTEGER NOT NULL,
+    height INTEGER, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL) WITHOUT ROWID;
+CREATE INDEX batches_by_height ON batches (height, epoch);
+CREATE TABLE blocks (
+    height INTEGER PRIMARY KEY, epoch INTEGER NOT NULL, has_finalization INTEGER NOT NULL, is_closing INTEGER NOT NULL,
+    segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+CREATE TABLE executed (
+    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+CREATE TABLE certificates (
+    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+{transaction_index.SCHEMA}
+{evm_index.SCHEMA}
+{index_checksum.SCHEMA}
+"""
+
+_PUT_BATCH = """
+INSERT INTO batches VALUES (?, ?, ?, ?, NULL, ?, ?, ?) ON CONFLICT (digest) DO UPDATE SET
+    epoch = excluded.epoch, lane = excluded.lane, position = excluded.position, segment = excluded.segment,
+    offset = excluded.offset, length = excluded.length
+"""
+_SET_BATCH_HEIGHT = """
+INSERT INTO batches VALUES (?, -1, -1, -1, ?, -1, -1, 0) ON CONFLICT (digest) DO UPDATE SET height = excluded.height
+"""
+"""Inserts a placeholder if needed, because pruning can copy a batch to a later segment than its block."""
+
+
+_ENVIRONMENT_ERRORS = frozenset(
+    {
+        sqlite3.SQLITE_FULL,
+        sqlite3.SQLITE_CANTOPEN,
+        sqlite3.SQLITE_READONLY,
+        sqlite3.SQLITE_PERM,
+        sqlite3.SQLITE_BUSY,
+        sqlite3.SQLITE_LOCKED,
+        sqlite3.SQLITE_NOMEM,
+    }
+)
+"""Errors that do not indicate a corrupt file, so rebuilding would not help."""
+_READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ, 8458)
+"""The I/O errors that count as corruption. 8458 is SQLITE_IOERR_CORRUPTFS, which older builds do not name."""
+
+
+class BatchSlot(NamedTuple):
+    """A batch's place among the lanes, which restart in each epoch."""
+
+    epoch: Epoch
+    lane: ValidatorIndex
+    position: Position
+
+    def is_open_after(self, header: BlockHeader) -> bool:
+        """Return whether a descendant of this finalized block can still order the slot."""
+        if self.epoch != header.epoch:
+            return self.epoch > header.epoch
+        return not is_within_cut(header.cut, self.lane, self.position)
+
+
+class CorruptIndexError(StoreError):
+    """The index is unusable and must be rebuilt from the segments."""
+
+
+@contextmanager
+def wrap_sqlite_errors(action: str) -> Iterator[None]:
+    """Convert a SQLite error to `CorruptIndexError` if it indicates corruption, and otherwise to `StoreError`."""
+    try:
+        yield
+    except sqlite3.Error as error:
+        kind = CorruptIndexError if _is_corruption(error) else StoreError
+        raise kind(f"cannot {action} the block index: {error}", check=f"index.{action}") from error
+
+
+def _is_corruption(error: sqlite3.Error) -> bool:
+    code: int = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)
+    if code & 0xFF == sqlite3.SQLITE_IOERR:
+        return code in _READ_ERRORS
+    return code & 0xFF not in _ENVIRONMENT_ERRORS
+
+
+class BlockIndex:
+    """The index's only writer. This class is not thread-safe."""
+
+    def __init__(self, path: Path) -> None:
+        """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version."""
+        with wrap_sqlite_errors("open"), ExitStack() as opened:
+            self._db = sqlite3.connect(
+                path.absolute(), isolation_level=None, check_same_thread=False, cached_statements=64
+            )
+            opened.callback(self._db.close)
+            self._db.execute("PRAGMA journal_mode = WAL")
+            self._db.execute("PRAGMA synchronous = NORMAL")
+            self._db.execute("PRAGMA fullfsync = ON")
+            (version,) = self._db.execute("PRAGMA user_version").fetchone()
+            if version == 0:
+                self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
+            elif version != SCHEMA_VERSION:
+                raise CorruptIndexError(f"block index has version {version}, expected {SCHEMA_VERSION}")
+            (result,) = self._db.execute("PRAGMA quick_check(1)").fetchone()
+            if result != "ok":
+                raise CorruptIndexError(f"block index is corrupt: {result}")
+            self._verified_version: int | None = None
+            self.verify()
+            index_checksum.track_changes(self._db)
+            opened.pop_all()
+
+    def verify(self) -> None:
+        """Raise `CorruptIndexError` if rows were altered. Later calls are cheap unless another program has written."""
+        with wrap_sqlite_errors("read"):
+            (version,) = self._db.execute("PRAGMA data_version").fetchone()
+            if version != self._verified_version and not index_checksum.is_checksum_valid(self._db):
+                message = "the block index was altered; restart the node to rebuild it"
+                raise CorruptIndexError(message, check="index.checksum")
+        self._verified_version = version
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Apply the enclosed changes atomically. Every change needs a transaction, which updates the checksum."""
+        with wrap_sqlite_errors("write"), self._db:
+            self._db.execute("BEGIN IMMEDIATE")
+            yield
+            index_checksum.update_checksum(self._db)
+
+    def set_indexed_end(self, end: FrameLocation, top_height: Height) -> None:
+        """Record that all frames before `end` are indexed and that their segment reaches `top_height`."""
+        with wrap_sqlite_errors("write"):
+            self._put_meta("indexed", end.segment, end.offset)
+            # Without the newest block's height, a segment of unordered batches would expire at once, as would its copy.
+            self._db.execute(
+                "INSERT INTO segments VALUES (?, MAX(?, (SELECT COALESCE(MAX(height), 0) FROM blocks)), ?) "
+                "ON CONFLICT DO UPDATE "
+                "SET top_height = MAX(top_height, excluded.top_height), size = excluded.size",
+                (end.segment, top_height, end.offset),
+            )
+
+    def put_batch(self, header: BatchHeader, location: FrameLocation) -> None:
+        """Record a batch's location. It replaces any earlier copy."""
+        with wrap_sqlite_errors("write"):
+            self._db.execute(_PUT_BATCH, (header.digest, header.epoch, header.lane, header.position, *location))
+
+    def put_block(self, block: StoredBlock, location: FrameLocation) -> None:
+        """Index a block, assign its height to its batches, and delete the batches that conflict with them."""
+        header = block.header
+        with wrap_sqlite_errors("write"):
+            self._db.execute(
+                "INSERT OR REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)",
+                (header.height, header.epoch, block.finalization is not None, header.is_closing, *location),
+            )
+            self._db.executemany(_SET_BATCH_HEIGHT, [(digest, header.height) for digest in block.batches])
+            # An earlier segment with one of these batches lives as long as the block, so pruning never copies them.
+            self._db.execute(
+                "UPDATE segments SET top_height = MAX(top_height, :height) "
+                "WHERE number IN (SELECT segment FROM batches WHERE height = :height)",
+                {"height": header.height},
+            )
+            self.delete_orphan_batches(header)
+            known = self.get_log_position()
+            if block.position > known:
+                self._put_meta("vote_log", *block.position)
+
+    def delete_orphan_batches(self, header: BlockHeader) -> None:
+        """Delete the epoch's unordered batches at or below a finalized block's cut. No block can include them (O2)."""
+        query = "SELECT digest, lane, position FROM batches WHERE height IS NULL AND epoch = ?"
+        with wrap_sqlite_errors("write"):
+            unordered = self._db.execute(query, (header.epoch,)).fetchall()
+            orphans = [(digest,) for digest, lane, position in unordered if is_within_cut(header.cut, lane, position)]
+            self._db.executemany("DELETE FROM batches WHERE digest = ?", orphans)
+
+    def put_executed(self, block: ExecutedBlock, location: FrameLocation) -> None:
+        """Index an executed block, the results of its items, and its decisions on pending items."""
+        height = block.header.height
+        with wrap_sqlite_errors("write"):
+            self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *location))
+            transaction_index.put_transactions(self._db, block)
+            evm_index.put_evm_blocks(self._db, block)
+
+    def put_certificate(self, height: Height, location: FrameLocation) -> None:
+        """Index a commitment certificate. It replaces any earlier copy, which may be corrupt."""
+        with wrap_sqlite_errors("write"):
+            self._db.execute("INSERT OR REPLACE INTO certificates VALUES (?, ?, ?, ?)", (height, *location))
+
+    def has_block(self, height: Height) -> bool:
+        """Return whether a block is indexed at this height, even if its frame is corrupt."""
+        with wrap_sqlite_errors("read"):
+            return self._db.execute("SELECT 1 FROM blocks WHERE height = ?", (height,)).fetchone() is not None
+
+    def get_unordered_batches(self) -> list[tuple[Digest, BatchSlot, FrameLocation]]:
+        """Return the digest, slot and location of each batch that no stored block contains."""
+        with wrap_sqlite_errors("read"):
+            rows = self._db.execute("SELECT * FROM batches WHERE height IS NULL AND segment >= 0").fetchall()
+        return [(row[0], BatchSlot(*row[1:4]), FrameLocation(*row[5:])) for row in rows]
+
+    def clear_batch_location(self, digest: Digest) -> None:
+        """Turn the batch's row into a placeholder, which the next `put_batch` fills."""
+        with self.transaction():
+            self._db.execute("UPDATE batches SET segment = -1, offset = -1, length = 0 WHERE digest = ?", (digest,))
+
+    def get_contiguous_height(self, base: Height) -> Height:
+        """Return the end of the unbroken run of indexed blocks above `base`, or `base` if the run is empty."""
+        with wrap_sqlite_errors("read"):
+            rows = self._db.execute("SELECT height FROM blocks WHERE height > ? ORDER BY height", (base,))
+            for expected, (height,) in enumerate(rows, base + 1):
+                if height != expected:
+                    return expected - 1
+            (top,) = self._db.execute("SELECT COALESCE(MAX(height), 0) FROM blocks").fetchone()
+        return max(int(top), base)
+
+    def get_indexed_end(self) -> FrameLocation | None:
+        """Return the location up to which the segments are indexed, or None for a new index."""
+        found = self._get_meta("indexed")
+        return None if found is None else FrameLocation(*found, 0)
+
+    def get_log_position(self) -> VoteLogPosition:
+        """Return the highest vote log position that any indexed block has recorded (D1)."""
+        return VoteLogPosition(*(self._get_meta("vote_log") or (0, 0)))
+
+    def prune(self, query_floor: Height, block_floor: Height) -> None:
+        """Delete results and certificates below `query_floor`, and blocks and batches below `block_floor`.
+
+        The newest certificate is always retained. The batches that an epoch left unordered are deleted with the first
+        block of a later epoch, which gives their owner the whole retention period to batch the items again (E5).
+        """
+        with wrap_sqlite_errors("write"):
+            self._db.execute(
+                "DELETE FROM batches WHERE height IS NULL AND epoch < (SELECT MAX(epoch) FROM blocks WHERE height < ?)",
+                (block_floor,),
+            )
+            for table in ("executed", "evm_blocks"):
+                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (query_floor,))
+            transaction_index.prune_transactions(self._db, query_floor)
+            for table in ("blocks", "batches"):
+                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (block_floor,))
+            self._db.execute(
+                "DELETE FROM certificates WHERE height < MIN(?, (SELECT MAX(height) FROM certificates))", (query_floor,)
+            )
+
+    def get_segment_numbers(self) -> list[int]:
+        """Return the numbers of the indexed segments in ascending order."""
+        with wrap_sqlite_errors("read"):
+            return [number for (number,) in self._db.execute("SELECT number FROM segments ORDER BY number")]
+
+    def get_segments_below(self, floor: Height) -> list[int]:
+        """Return the segments that contain only heights below `floor`, except the last, which can still grow."""
+        query = "SELECT number FROM segments WHERE top_height < ? AND number < (SELECT MAX(number) FROM segments)"
+        with wrap_sqlite_errors("read"):
+            return [number for (number,) in self._db.execute(query + " ORDER BY number", (floor,))]
+
+    def get_size_floor(self, max_bytes: int) -> Height:
+        """Return the height below which pruning leaves at most `max_bytes` of segments."""
+        with wrap_sqlite_errors("read"):
+            (height,) = self._db.execute(
+                "SELECT COALESCE(MAX(top_height), 0) FROM "
+                "(SELECT top_height, SUM(size) OVER (ORDER BY number DESC) AS total FROM segments) WHERE total > ?",
+                (max_bytes,),
+            ).fetchone()
+        return int(height) + 1
+
+    def get_live_frames(self, segment: int) -> list[FrameLocation]:
+        """Return the locations of an expired segment's batches and certificates that are still indexed, in order."""
+        found: list[FrameLocation] = []
+        with wrap_sqlite_errors("read"):
+            for table in ("batches", "certificates"):
+                rows = self._db.execute(f"SELECT segment, offset, length FROM {table} WHERE segment = ?", (segment,))
+                found.extend(FrameLocation(*row) for row in rows)
+        return sorted(found)
+
+    def delete_segment(self, number: int) -> None:
+        """Delete a segment's row. The caller deletes the file after committing."""
+        with self.transaction():
+            self._db.execute("DELETE FROM segments WHERE number = ?", (number,))
+
+    def delete_above(self, height: Height) -> None:
+        """Delete the blocks above `height` and mark their batches as unordered."""
+        with self.transaction():
+            self._db.execute("DELETE FROM blocks WHERE height > ?", (height,))
+            self._db.execute("UPDATE batches SET height = NULL WHERE height > ?", (height,))
+
+    def delete_below(self, height: Height) -> None:
+        """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
+        with wrap_sqlite_errors("write"):
+            transaction_index.prune_transactions(self._db, height)
+            for table in ("blocks", "batches", "executed", "evm_blocks"):
+                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (height,))
+
+    def close(self) -> None:
+        """Close the database."""
+        self._db.close()
+
+    def _put_meta(self, name: str, first: int, second: int) -> None:
+        self._db.execute("INSERT OR REPLACE INTO meta VALUES (?, ?, ?)", (name, first, second))
+
+    def _get_meta(self, name: str) -> tuple[int, int] | None:
+        with wrap_sqlite_errors("read"):
+            row: tuple[int, int] | None = self._db.execute(
+                "SELECT first, second FROM meta WHERE name = ?", (name,)
+            ).fetchone()
+        return row
+
+
+def is_within_cut(cut: Cut, lane: int, position: int) -> bool:
+    """Return whether a lane position is at or below the cut's tip of that lane."""
+    return lane < len(cut) and position <= cut[lane].position

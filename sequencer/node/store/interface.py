@@ -1,0 +1,111 @@
+"""The storage interface of the node's driver (D1, D2, R1).
+
+The replica does no I/O. It returns *effects* that request reads and writes, and the driver passes them to a `Store`.
+
+A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A commitment holds the
+Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol, TypeAlias
+
+from sequencer.protocol.host.effects import (
+    InstallSnapshot,
+    LoadBatches,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    PersistBatch,
+    PersistBlock,
+    PersistClaims,
+    PersistEpoch,
+    PersistEpochChange,
+    PersistVote,
+    RaiseAlarm,
+    SaveSnapshot,
+    StoreCommitmentCertificate,
+    StoreEvidence,
+    StoreExecution,
+)
+from sequencer.protocol.host.events import (
+    BatchesLoaded,
+    BlocksLoaded,
+    EpochChangesLoaded,
+    SnapshotChunkLoaded,
+    SnapshotLoaded,
+)
+from sequencer.protocol.host.peer_messages import MAX_SYNC_HEADERS
+from sequencer.protocol.host.recovery import RecoveredState
+from sequencer.protocol.primitives import Height
+
+PersistEffect: TypeAlias = (
+    PersistVote
+    | PersistBatch
+    | PersistBlock
+    | PersistClaims
+    | PersistEpochChange
+    | PersistEpoch
+    | InstallSnapshot
+    | RaiseAlarm
+)
+"""A write that must be durable before any later effect, such as sending a vote, is performed."""
+
+StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertificate | StoreEvidence
+"""Any write. The last three need not be durable, because their data can be recomputed or fetched from peers."""
+
+
+class Store(Protocol):
+    """A node's persistent state.
+
+    Methods block, and different threads may call them at the same time.
+    """
+
+    def load(self) -> RecoveredState:
+        """Return the state from which a replica starts, omitting votes in finalized views (R1, R2).
+
+        Call this before the first `perform`, and again after an `InstallSnapshot`.
+        """
+
+    def perform(self, effects: Sequence[StoreEffect]) -> None:
+        """Write the effects as one group, and return once every `PersistEffect` among them is durable.
+
+        Raises:
+            StoreError: This or an earlier write failed. Messages that depend on the effects must not be sent.
+        """
+
+    def save_snapshot(self, effect: SaveSnapshot) -> None:
+        """Durably save a snapshot, or raise `StoreError`. The blocks up to its height must already be durable."""
+
+    def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
+        """Return up to `count` blocks, and the newest commitment certificate at or below the last one (R2).
+
+        If none has a finalization certificate, the blocks at `list_header_only_heights` follow without their batches.
+        The blocks end at a closing block at the latest, whose proof is then attached (E6). `request` is an id that is
+        echoed in the result.
+        """
+
+    def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
+        """Return a lane's batches from the requested tip backwards, stopping at the first missing one (L6)."""
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+
+    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
+        """Return the manifest of the newest certified snapshot above a height, and the range of stored blocks."""
+
+    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
+        """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
+
+    def close(self) -> None:
+        """Close all files and release the directory lock."""
+
+
+def list_header_only_heights(from_height: Height, count: int, proven_height: Height) -> tuple[Height, ...]:
+    """Return the heights whose headers link `count` blocks to the next finalization, at `proven_height` (R2).
+
+    The intermediate heights are truncated to fit one response, but `proven_height` is always included.
+    """
+    until_height = min(proven_height, from_height + MAX_SYNC_HEADERS)
+    return (*range(from_height + count, until_height), proven_height)

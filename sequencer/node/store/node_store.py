@@ -1,0 +1,473 @@
+"""The file-backed `Store`, which combines the vote log, blocks, snapshots and evidence in a node's home directory.
+
+Each group of writes is synced in the order batches, votes, blocks. A logged batch therefore always has its payload on
+disk, and a block is never stored without the validator's own vote that finalized it (I5). No write moves across the
+start of an epoch.
+
+If the vote log is missing, corrupt or outdated, the validator cannot know what it has signed. It then starts as an
+*observer*, which follows the chain without signing (D1).
+
+A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A commitment certificate
+is a quorum's signatures on a block's execution result.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import threading
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from sequencer.node.store.block_reader import BlockReader
+from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
+from sequencer.node.store.claims import ClaimStore
+from sequencer.node.store.disk import Disk, wrap_os_errors
+from sequencer.node.store.encoding import VoteLogPosition
+from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.node.store.evidence_log import EvidenceLog
+from sequencer.node.store.index import BlockIndex
+from sequencer.node.store.interface import PersistEffect, StoreEffect
+from sequencer.node.store.segments import MAX_SEGMENT_BYTES
+from sequencer.node.store.snapshots import SnapshotStore, find_provable_snapshot
+from sequencer.node.store.vote_log import (
+    VIEW_KINDS,
+    UnusableVoteLogError,
+    VoteLog,
+    create_vote_log,
+    make_genesis_mark,
+    open_vote_log,
+)
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
+from sequencer.protocol.host.effects import (
+    InstallSnapshot,
+    LoadBatches,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    PersistBatch,
+    PersistBlock,
+    PersistClaims,
+    PersistEpoch,
+    PersistEpochChange,
+    PersistVote,
+    RaiseAlarm,
+    SaveSnapshot,
+    StoreCommitmentCertificate,
+    StoreEvidence,
+    StoreExecution,
+)
+from sequencer.protocol.host.events import (
+    BatchesLoaded,
+    BlocksLoaded,
+    EpochChangesLoaded,
+    SnapshotChunkLoaded,
+    SnapshotLoaded,
+)
+from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
+from sequencer.protocol.host.recovery import FinalizedMark, RecoveredState, VoteRecord
+from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
+from sequencer.protocol.primitives import Digest, Epoch, Height, View
+from sequencer.protocol.results.executed import ExecutedBlock
+
+MAX_LOAD_BYTES = 3 << 20
+"""A soft limit on the batch payloads or the proofs that are loaded for one response."""
+MIN_SEGMENT_HEIGHTS = 32
+"""A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
+MIN_RETAINED_SEGMENTS = 8
+"""Segments are small enough for this many to fit in `retain_bytes`."""
+DEFAULT_RETAIN_HEIGHTS = 10_000
+DEFAULT_RETAIN_BYTES = 2 << 30
+MIN_RETAIN_BYTES = 1 << 20
+VOTE_LOG_DIRECTORY = "votes"
+EPOCH_DIRECTORY = "epochs"
+EVIDENCE_FILE = "evidence.log"
+LOCK_FILE = "lock"
+FORMAT_FILE = "store_format"
+STORE_FORMAT = 2
+"""The version of the frames in the block segments. Version 1 had no `FORMAT_FILE`."""
+ALARM_FILE = "alarm.txt"
+
+
+@dataclass(frozen=True, slots=True)
+class StoreOptions:
+    """Local storage settings, which may differ between nodes."""
+
+    retain_heights: int = DEFAULT_RETAIN_HEIGHTS
+    """The number of recent heights whose blocks and execution results are retained. It must be at least 1."""
+    max_segment_bytes: int = MAX_SEGMENT_BYTES
+    """The size at which a block segment is rotated."""
+    retain_bytes: int = DEFAULT_RETAIN_BYTES
+    """The total size of the block segments above which heights are pruned even within `retain_heights`."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoreStatistics:
+    """Storage metrics. Counts start at 0 when the store is opened."""
+
+    sync_count: int
+    log_position: VoteLogPosition | None
+    """The durable end of the vote log, or None if the node has no usable log."""
+    block_segments: int
+    counters: dict[str, int]
+    """The number of corruptions and repairs, by kind. Zero counts are omitted."""
+
+
+class NodeStore:
+    """Implements `Store`. The home directory stays locked until `close`."""
+
+    def __init__(
+        self,
+        home: Path,
+        disk: Disk,
+        *,
+        is_validator: bool = True,
+        options: StoreOptions | None = None,
+        is_consistent: Callable[[ExecutedBlock], bool] = lambda _: True,
+    ) -> None:
+        """Open the store. Queries withhold the execution results that `is_consistent` rejects."""
+        self.home = home
+        self._disk = disk
+        self._options = options or StoreOptions()
+        self._has_failed = False
+        self._write_lock = threading.Lock()
+        self._snapshot_lock = threading.Lock()
+        self._vote_log: VoteLog | None = None
+        self._observer_reason: str | None = None
+        self._newest_mark: FinalizedMark | None = None
+        segment_heights = max(MIN_SEGMENT_HEIGHTS, self._options.retain_heights // 4)
+        segment_bytes = min(self._options.max_segment_bytes, self._options.retain_bytes // MIN_RETAINED_SEGMENTS)
+        with ExitStack() as opened:
+            opened.callback(os.close, lock_home(home))
+            _check_format(home, disk)
+            self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
+            self._snapshots = SnapshotStore(home / "snapshots", disk)
+            self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
+            self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
+            self._claims = ClaimStore(home, disk)
+            self.reader = BlockReader(
+                self._blocks.directory,
+                self._blocks.index_path,
+                self._epoch_changes,
+                self._claims,
+                self._blocks.update_index,
+                is_consistent,
+            )
+            opened.callback(self.reader.close)
+            if is_validator:
+                self._open_vote_log(opened)
+            self._opened = opened.pop_all()
+
+    def _open_vote_log(self, opened: ExitStack) -> None:
+        try:
+            log = open_vote_log(self.home / VOTE_LOG_DIRECTORY, self._disk)
+        except UnusableVoteLogError as error:
+            self._observer_reason = str(error)
+            return
+        opened.callback(log.close)
+        with self._blocks.lock_index() as index:
+            expected = index.get_log_position()
+        if log.position < expected:
+            self._observer_reason = "vote log is older than the block store: records are missing"
+            return
+        log.seal_tail()
+        self._vote_log = log
+
+    def load(self) -> RecoveredState:
+        """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
+        with self._write_lock, self._snapshot_lock, self._blocks.lock_index() as index:
+            return self._load(index)
+
+    def _load(self, index: BlockIndex) -> RecoveredState:
+        snapshot = self._snapshots.load_newest()
+        base = 0 if snapshot is None else snapshot.metadata.header.height
+        is_from_peers = snapshot is not None and not index.has_block(base)
+        if snapshot is not None and is_from_peers:
+            # The history up to a snapshot from peers does not connect to later blocks (R2).
+            with index.transaction():
+                index.delete_below(base + 1)
+                index.delete_orphan_batches(snapshot.metadata.header)
+        top = self._drop_blocks_after_gap(index, base)
+        self._blocks.check_unordered_batches()
+        finalization, header = self._find_finalization()
+        if snapshot is not None and is_from_peers and _get_rank(header) < _get_rank(snapshot.metadata.header):
+            # A snapshot from peers has a commitment certificate, but no finalization certificate (R2).
+            finalization, header = None, snapshot.metadata.header
+        epoch = 0 if self._vote_log is None else self._vote_log.mark.epoch
+        finalized_view = header.view if header is not None and header.epoch == epoch else 0
+        return RecoveredState(
+            snapshot=None if snapshot is None else snapshot.state,
+            snapshot_header=None if snapshot is None else snapshot.metadata.header,
+            blocks=self.reader.iterate_blocks(base + 1, top + 1),
+            finalization=finalization,
+            finalized_header=header,
+            votes=self._get_votes(finalized_view),
+            batches=self.reader.get_unordered_batches(),
+            commitment=self.reader.get_newest_certificate(2**62),
+            observer_reason=self._observer_reason,
+            headers=self._get_headers(finalized_view),
+            certificates=self._get_certificates(finalized_view),
+            evidence=self._evidence.stored,
+            get_admitted_items=self.reader.get_admitted_items,
+            alarm=self._read_alarm(),
+            epoch_changes=self._epoch_changes.get_newest(MAX_RECENT_EPOCHS),
+            vote_log_epoch=epoch,
+        )
+
+    def _read_alarm(self) -> str | None:
+        path = self.home / ALARM_FILE
+        with wrap_os_errors("read", path):
+            return f"{path.read_text(errors='replace').strip()} (recorded in {ALARM_FILE})" if path.exists() else None
+
+    def _drop_blocks_after_gap(self, index: BlockIndex, base: Height) -> Height:
+        """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
+
+        Their batches are retained, because a validator that has lost its own batches cannot extend its lane (L1).
+        """
+        top = index.get_contiguous_height(base)
+        corrupt = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)
+        top = next(corrupt, top + 1) - 1
+        if top < self.reader.get_block_heights()[1]:
+            self._blocks.counters["block_gaps"] += 1
+            index.delete_above(max(top, base))
+        return top
+
+    def _find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
+        """Return the newest finalization certificate in the block store or vote log, and its block's header."""
+        found: tuple[Certificate | None, BlockHeader | None] = (None, None)
+        for height in self.reader.get_finalized_heights():
+            stored = self.reader.get_stored_block(height)
+            if stored is not None and _is_own_finalization(stored.finalization, stored.header.digest):
+                found = (stored.finalization, stored.header)
+                break
+        mark = None if self._vote_log is None else self._vote_log.mark
+        if mark is not None and _get_rank(mark.header) > _get_rank(found[1]):
+            return mark.finalization, mark.header
+        return found
+
+    def _get_votes(self, finalized_view: View) -> tuple[VoteRecord, ...]:
+        if self._vote_log is None:
+            return ()
+        floor = max(finalized_view, self._vote_log.mark.view)
+        return tuple(r for r in self._vote_log.records if r.kind not in VIEW_KINDS or r.number > floor)
+
+    def _get_headers(self, finalized_view: View) -> tuple[BlockHeader, ...]:
+        headers = () if self._vote_log is None else self._vote_log.headers
+        return tuple(header for header in headers if header.view > finalized_view)
+
+    def _get_certificates(self, finalized_view: View) -> tuple[Certificate, ...]:
+        certificates = () if self._vote_log is None else self._vote_log.certificates
+        return tuple(certificate for certificate in certificates if certificate.view > finalized_view)
+
+    def perform(self, effects: Sequence[StoreEffect]) -> None:
+        """Write the effects as one group. After any failure, all later calls raise `StoreError`."""
+        with self._write_lock:
+            if self._has_failed:
+                raise StoreError("the store stopped after an earlier failure", check="store.stopped")
+            self._has_failed = True  # Any exception leaves this set.
+            start = 0
+            for end, effect in enumerate(effects, 1):
+                if isinstance(effect, PersistEpoch):
+                    self._write_group(effects[start:end])
+                    start = end
+                    if self._vote_log is not None:
+                        self._vote_log.start_epoch(effect.epoch)
+            self._write_group(effects[start:])
+            if self._vote_log is not None and self._newest_mark is not None:
+                self._vote_log.rotate_if_full(self._newest_mark)
+            self._evidence.flush()
+            self._has_failed = False
+
+    def _write_group(self, effects: Sequence[StoreEffect]) -> None:
+        if votes := [effect for effect in effects if isinstance(effect, PersistVote)]:
+            self._write([effect for effect in effects if isinstance(effect, PersistBatch)])
+            self._write_votes(votes)
+            effects = [effect for effect in effects if not isinstance(effect, (PersistBatch, PersistVote))]
+        self._write(effects)
+
+    def _write_votes(self, effects: Sequence[PersistVote]) -> None:
+        if self._vote_log is None:
+            kind, number = effects[0].record.kind, effects[0].record.number
+            raise InvariantViolation(f"cannot sign {kind.name} {number} without a vote log", check="vote_log.missing")
+        for effect in effects:
+            self._vote_log.append(effect.record, effect.header, effect.certificates)
+        self._vote_log.sync()
+
+    def _write(self, effects: Sequence[StoreEffect]) -> None:
+        """Write effects other than votes, syncing the block segment only if one of them must be durable."""
+        if not effects:
+            return
+        values: list[StoredValue] = []
+        for effect in effects:
+            match effect:
+                case PersistBatch(batch):
+                    values.append(batch)
+                case PersistBlock(block):
+                    values.append(block)
+                    self._update_mark(block)
+                case PersistClaims():  # A snapshot may later spare the node from executing the block again.
+                    self._claims.save(effect)
+                case StoreExecution(executed):
+                    values.append(executed)
+                case StoreCommitmentCertificate(certificate):
+                    values.append(certificate)
+                case StoreEvidence(evidence):
+                    self._evidence.append(evidence)
+                case RaiseAlarm(reason) if not (self.home / ALARM_FILE).exists():
+                    self._disk.replace(self.home / ALARM_FILE, f"{reason}\n".encode())
+                case InstallSnapshot(manifest):
+                    values.append(manifest.chain.certificate)
+        position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
+        self._blocks.write(values, position, sync=any(isinstance(effect, PersistEffect) for effect in effects))
+        for effect in effects:
+            if isinstance(effect, PersistEpochChange):
+                self._epoch_changes.save(effect.change)
+            elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
+                self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
+
+    def _update_mark(self, block: FinalizedBlock) -> None:
+        header = block.header
+        if _is_own_finalization(block.finalization, header.digest):
+            self._newest_mark = FinalizedMark(
+                header.epoch, header.view, header.height, header.digest, block.finalization, header
+            )
+
+    def maintain(self) -> None:
+        """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's."""
+        with self._blocks.lock_index() as index:
+            size_floor = index.get_size_floor(self._options.retain_bytes)
+        top = self.reader.get_block_heights()[1]
+        query_floor = max(top - self._options.retain_heights + 1, min(size_floor, top))
+        if query_floor <= 1:
+            return
+        certified = self._get_certified_height()
+        query_floor = min(query_floor, self._snapshots.get_proof_floor(certified) or query_floor)
+        # A leader needs a finalization certificate to propose after a restart (P1).
+        proven = self.reader.get_finalized_heights(1)
+        if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
+            self.reader.close_removed_segments()
+
+    def _get_certified_height(self) -> Height:
+        newest = self.reader.get_newest_certificate(2**62)
+        return 0 if newest is None else newest.height
+
+    def save_snapshot(self, effect: SaveSnapshot) -> None:
+        """Encode and durably save a snapshot of the node's own state."""
+        self._save(effect.header, effect.commitment, bytes(effect.snapshot))
+
+    def _save(self, header: BlockHeader, commitment: Commitment, state: bytes) -> None:
+        with self._snapshot_lock:
+            self._snapshots.save(header, commitment, state, self._get_certified_height())
+
+    def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
+        """Return blocks from `from_height`, and the newest commitment certificate at or below the last one."""
+        blocks = self.reader.get_blocks(from_height, count, MAX_LOAD_BYTES)
+        until = blocks[-1].header.height if blocks else 0
+        change = self._epoch_changes.get(blocks[-1].header.epoch) if blocks and blocks[-1].header.is_closing else None
+        return BlocksLoaded(
+            request, blocks, self.reader.get_newest_certificate(until), *self._get_stored_heights(), change
+        )
+
+    def load_epoch_changes(self, effect: LoadEpochChanges) -> EpochChangesLoaded:
+        """Return the consecutive proofs from the requested epoch on that fit one message (E6)."""
+        changes = self._epoch_changes.get_range(effect.first, MAX_EPOCH_CHANGES_PER_RESPONSE, MAX_LOAD_BYTES)
+        return EpochChangesLoaded(effect.request, changes)
+
+    def _get_stored_heights(self) -> tuple[Height, Height]:
+        """Return the lowest and highest stored block heights, or (0, 0) if there are no blocks."""
+        oldest, newest = self.reader.get_block_heights()
+        return (oldest, newest) if newest else (0, 0)
+
+    def load_snapshot(self, effect: LoadSnapshot) -> SnapshotLoaded:
+        """Return the manifest of the newest certified snapshot above `effect.above`, if there is one (R2)."""
+        manifest = find_provable_snapshot(self._snapshots, self.reader, effect.above)
+        return SnapshotLoaded(effect.request, *self._get_stored_heights(), manifest)
+
+    def load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> SnapshotChunkLoaded:
+        """Return a snapshot chunk without verifying it. Its data is empty if the chunk does not exist."""
+        data = self._snapshots.read_chunk(effect.height, effect.index)
+        return SnapshotChunkLoaded(effect.request, effect.height, effect.index, data)
+
+    def load_batches(self, effect: LoadBatches) -> BatchesLoaded:
+        """Return a lane's batches from the requested tip backwards, stopping at the first missing one."""
+        batches: list[Batch] = []
+        digest = effect.tip_digest
+        for position in range(effect.high, effect.low - 1, -1):
+            batch = self.reader.get_batch(digest)
+            if batch is None or (batch.header.lane, batch.header.position) != (effect.lane, position):
+                break
+            batches.append(batch)
+            digest = batch.header.parent
+        return BatchesLoaded(effect.request, tuple(batches))
+
+    def get_statistics(self) -> StoreStatistics:
+        """Return the current metrics. Any thread may call this."""
+        counters: Counter[str] = self._blocks.counters + self._snapshots.counters + self._evidence.counters
+        counters += self.reader.counters + self._epoch_changes.counters
+        return StoreStatistics(
+            self._disk.sync_count,
+            None if self._vote_log is None else self._vote_log.position,
+            len(self._blocks.get_segment_numbers()),
+            {name: counters[name] for name in sorted(counters)},
+        )
+
+    def close(self) -> None:
+        """Close all files and unlock the home directory."""
+        self._opened.close()
+
+
+def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:
+    """Create a new validator's vote log, or raise `StoreError` if one exists."""
+    create_vote_log(home / VOTE_LOG_DIRECTORY, make_genesis_mark(genesis_digest), disk)
+
+
+def _check_format(home: Path, disk: Disk) -> None:
+    """Refuse segments of another version, whose frames would be dropped as corrupt. Mark a store that has none."""
+    path, expected = home / FORMAT_FILE, f"{STORE_FORMAT}\n".encode()
+    with wrap_os_errors("read", path):
+        if path.exists() and path.read_bytes() == expected:
+            return
+        has_frames = any(each.stat().st_size for each in (home / BLOCK_DIRECTORY).glob("*"))
+    if has_frames:
+        raise LocalError(
+            f"{home} was written by another version of sequencer ({FORMAT_FILE} is not {STORE_FORMAT}); "
+            "run that version, or create a new home in an empty directory",
+            check="store.format",
+        )
+    disk.replace(path, expected)
+
+
+def lock_home(home: Path) -> int:
+    """Lock the home directory and return the lock's descriptor. Raise `LocalError` if it is already locked."""
+    path = home / LOCK_FILE
+    with wrap_os_errors("open", path):
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
+        os.close(descriptor)
+        message = f"home {home} is in use by process {holder or 'unknown'}; stop that process first"
+        raise LocalError(message, check="home.locked") from None
+    with wrap_os_errors("write", path), ExitStack() as opened:
+        opened.callback(os.close, descriptor)
+        os.ftruncate(descriptor, 0)
+        os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        opened.pop_all()
+    return descriptor
+
+
+def _get_rank(header: BlockHeader | None) -> tuple[Epoch, View]:
+    """Return a key that orders finalized blocks, given that views restart in each epoch."""
+    return (0, 0) if header is None else (header.epoch, header.view)
+
+
+def _is_own_finalization(certificate: Certificate | None, digest: Digest) -> bool:
+    return certificate is not None and certificate.digest == digest

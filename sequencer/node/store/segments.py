@@ -1,0 +1,158 @@
+"""The block store's *segments*, which are numbered append-only files of checksummed records (*frames*).
+
+Only the newest segment, the active one, is written. Older segments are immutable until pruning deletes them.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from sequencer.node.store.disk import AppendFile, Disk, read_until_bad_sector, remove_file, try_read, wrap_os_errors
+from sequencer.node.store.encoding import Frame, read_frame, scan_frames
+
+MAX_OPEN_SEGMENTS = 8
+"""The number of descriptors that one reader caches."""
+MAX_SEGMENT_BYTES = 64 << 20
+"""The size at which a segment is rotated. The last write may exceed it."""
+
+
+class FrameLocation(NamedTuple):
+    """A frame's segment number and its byte range in that segment."""
+
+    segment: int
+    offset: int
+    length: int
+
+
+class SegmentWriter:
+    """Appends frames to the active segment. This class is not thread-safe."""
+
+    def __init__(self, directory: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES) -> None:
+        self._directory = directory
+        self._disk = disk
+        self._max_segment_bytes = max_segment_bytes
+        with wrap_os_errors("create", directory):
+            directory.mkdir(parents=True, exist_ok=True)
+        self.number = max(list_segments(directory), default=1)
+        """The number of the active segment."""
+        # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
+        disk.rewrite(get_segment_path(directory, self.number))
+        self._file = AppendFile(get_segment_path(directory, self.number), disk)
+        self._buffer: list[bytes] = []
+        self._end = self._file.size
+
+    def append(self, frame: bytes) -> FrameLocation:
+        """Buffer a frame and return the location that it will have after `write`."""
+        location = FrameLocation(self.number, self._end, len(frame))
+        self._buffer.append(frame)
+        self._end += len(frame)
+        return location
+
+    @property
+    def end(self) -> FrameLocation:
+        """The location of the next frame."""
+        return FrameLocation(self.number, self._end, 0)
+
+    def write(self, sync: bool) -> None:
+        """Write the buffered frames, and make the segment durable if `sync` is set."""
+        if self._buffer:
+            self._file.write(b"".join(self._buffer))
+            self._buffer.clear()
+        if sync:
+            self._file.sync()
+
+    def rotate_if_full(self, force: bool = False) -> bool:
+        """Start a new segment if this one is full or `force` is set, and return whether that happened.
+
+        The buffer must be empty. The old segment is synced, and an empty segment is never rotated.
+        """
+        if self._end < self._max_segment_bytes and not (force and self._end):
+            return False
+        self._file.sync()
+        self._file.close()
+        self.number += 1
+        self._file = AppendFile(get_segment_path(self._directory, self.number), self._disk)
+        self._end = 0
+        return True
+
+    def truncate(self, size: int) -> None:
+        """Truncate the active segment to `size` bytes."""
+        self._file.truncate(size)
+        self._end = size
+
+    def remove(self, number: int) -> None:
+        """Delete a segment other than the active one."""
+        remove_file(get_segment_path(self._directory, number))
+
+    def close(self) -> None:
+        """Close the file and discard any buffered frames."""
+        self._file.close()
+
+
+class SegmentReader:
+    """Reads frames by location and caches file descriptors. This class is not thread-safe."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._descriptors: dict[int, int] = {}
+
+    def read(self, location: FrameLocation) -> Frame | None:
+        """Return the frame, or None if it is corrupt or its segment was deleted."""
+        descriptor = self._open(location.segment)
+        if descriptor is None:
+            return None
+        with wrap_os_errors("read", get_segment_path(self._directory, location.segment)):
+            data = try_read(lambda: os.pread(descriptor, location.length, location.offset))
+        frame = None if data is None else read_frame(data, 0)
+        return frame if frame is not None and frame.length == location.length else None
+
+    def _open(self, number: int) -> int | None:
+        if number not in self._descriptors:
+            if len(self._descriptors) >= MAX_OPEN_SEGMENTS:
+                os.close(self._descriptors.pop(next(iter(self._descriptors))))
+            path = get_segment_path(self._directory, number)
+            with wrap_os_errors("open", path):
+                try:
+                    self._descriptors[number] = os.open(path, os.O_RDONLY)
+                except FileNotFoundError:
+                    return None
+        return self._descriptors[number]
+
+    def close_except(self, numbers: set[int]) -> None:
+        """Close all other segments, because a deleted file occupies disk space while it is open."""
+        for number in sorted(set(self._descriptors) - numbers):
+            os.close(self._descriptors.pop(number))
+
+    def close(self) -> None:
+        """Close all files."""
+        self.close_except(set())
+
+
+def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
+    """Return a segment's frames from `offset` up to the first corruption, and the file's size."""
+    path = get_segment_path(directory, number)
+    with wrap_os_errors("read", path), path.open("rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        data = read_until_bad_sector(file.fileno(), offset)
+    return [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)], size
+
+
+def list_segments(directory: Path) -> list[int]:
+    """Return the numbers of the segments on disk in ascending order."""
+    return sorted(int(path.stem) for path in directory.glob("[0-9]" * 8 + ".seg"))
+
+
+def get_segment_path(directory: Path, number: int) -> Path:
+    """Return the path of a segment."""
+    return directory / f"{number:08d}.seg"
+
+
+def iterate_segments_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
+    """Yield (number, frames, file size) for each segment from `start` on."""
+    for number in list_segments(directory):
+        if number >= start.segment:
+            offset = start.offset if number == start.segment else 0
+            yield (number, *read_segment_from(directory, number, offset))

@@ -1,0 +1,322 @@
+"""The write-ahead log of everything that a validator signs, which prevents equivocation after a restart (D1, R1).
+
+`NodeStore` syncs each record before the signed message is sent. As a last defence against consensus bugs, the log
+rejects a record that conflicts with an earlier one.
+
+The log is a numbered file, or *segment*, that starts with a *mark*: the latest finalized block when it was created. A
+full segment is atomically replaced by one with a newer mark and only the records that are still needed. A
+segment belongs to the epoch of its mark, and each epoch starts with a new one.
+
+A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
+Corruption anywhere else makes the log unusable. A lane is one validator's hash chain of batches. A HAVE announces the
+batches that its sender holds. A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from sequencer.node.store.disk import AppendFile, Disk, remove_file, try_read, wrap_os_errors
+from sequencer.node.store.encoding import (
+    FrameKind,
+    VoteLogPosition,
+    decode_certificate,
+    decode_header,
+    decode_mark,
+    decode_vote_record,
+    encode_certificate,
+    encode_header,
+    encode_mark,
+    encode_vote_record,
+    encode_write_marker,
+    has_write_marker_after,
+    scan_frames,
+)
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.vote import Certificate, VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.errors import DecodeError, InvariantViolation, StoreError
+from sequencer.protocol.host.recovery import FinalizedMark, RecordKind, VoteRecord, split_have_number
+from sequencer.protocol.primitives import Digest, Epoch
+
+MAX_SEGMENT_RECORDS = 4_096
+"""The number of records, headers and certificates appended before a segment is rotated."""
+MAX_CARRIED_PER_KIND = 256
+"""The number of OWN_BATCH records, and of COMMITMENT records, that survive rotation. It must cover a lane window."""
+VIEW_KINDS = frozenset({RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE})
+"""The record kinds whose `number` is a view."""
+
+
+_NON_RECORD_KINDS = (FrameKind.HEADER, FrameKind.CERTIFICATE, FrameKind.WRITE)
+
+
+class UnusableVoteLogError(StoreError):
+    """The log is missing or its durable part is corrupt, so the validator must not sign (D1)."""
+
+
+class SegmentContent(NamedTuple):
+    """A parsed segment."""
+
+    mark: FinalizedMark
+    records: tuple[VoteRecord, ...]
+    headers: tuple[BlockHeader, ...]
+    certificates: tuple[Certificate, ...]
+    valid_bytes: int
+    """The size of the segment without its torn tail."""
+
+
+class VoteLog:
+    """A log that `open_vote_log` has opened for appending. This class is not thread-safe."""
+
+    def __init__(self, directory: Path, number: int, content: SegmentContent, disk: Disk) -> None:
+        self.mark = content.mark
+        self.position = VoteLogPosition(number, content.valid_bytes)
+        """The durable end of the log."""
+        self._directory = directory
+        self._disk = disk
+        self._records = {_get_key(record): record for record in content.records}
+        self._headers = {header.digest: header for header in content.headers}
+        self._certificates = {_get_certificate_key(certificate): certificate for certificate in content.certificates}
+        self._buffer: list[bytes] = []
+        self._appended_count = 0
+        self._file = AppendFile(get_segment_path(directory, number), disk)
+        if self._file.size > content.valid_bytes:
+            # mutant: torn_tail_not_truncated
+            self._file.truncate(content.valid_bytes)
+
+    def seal_tail(self) -> None:
+        """Append a write marker, so that later corruption of the recovered records is not taken for a torn tail (D1).
+
+        Do not call this on an outdated log, which would grow with each restart until it appeared to be current.
+        """
+        self._write(b"")
+
+    def _write(self, frames: bytes) -> None:
+        """Append a write marker and the frames, and sync them."""
+        self._file.write(encode_write_marker(self._file.size) + frames)
+        self._file.sync()
+        self.position = VoteLogPosition(self.position.segment, self._file.size)
+
+    @property
+    def records(self) -> tuple[VoteRecord, ...]:
+        """The records in write order."""
+        return tuple(self._records.values())
+
+    @property
+    def headers(self) -> tuple[BlockHeader, ...]:
+        """The headers of the blocks that the records refer to, in write order."""
+        return tuple(self._headers.values())
+
+    @property
+    def certificates(self) -> tuple[Certificate, ...]:
+        """The certificates that justify the records, in write order."""
+        return tuple(self._certificates.values())
+
+    def append(
+        self, record: VoteRecord, header: BlockHeader | None = None, certificates: Iterable[Certificate] = ()
+    ) -> None:
+        """Buffer a record, its block's header and its justifying certificates until `sync`. Duplicates are skipped.
+
+        Raises:
+            InvariantViolation: The record conflicts with an earlier one, belongs to another epoch, or its view is at or
+                below the mark.
+        """
+        if record.epoch != self.mark.epoch and record.kind is not RecordKind.ROLLBACK:
+            message = f"{record.kind.name} is of epoch {record.epoch}, but the log is of epoch {self.mark.epoch}"
+            raise InvariantViolation(message, check="vote_log.epoch")
+        if record.kind in VIEW_KINDS and record.number <= self.mark.view:
+            message = f"{record.kind.name} in view {record.number} is not above the finalized view {self.mark.view}"
+            raise InvariantViolation(message, check="vote_log.finalized_view")
+        if self._records.get(_get_key(record)) == record:
+            return
+        self._reject_equivocation(record)
+        for certificate in certificates:
+            if self._certificates.setdefault(_get_certificate_key(certificate), certificate) is certificate:
+                self._buffer.append(encode_certificate(certificate))
+        if header is not None and self._headers.setdefault(header.digest, header) is header:
+            self._buffer.append(encode_header(header))
+        self._records[_get_key(record)] = record
+        self._buffer.append(encode_vote_record(record))
+
+    def _reject_equivocation(self, record: VoteRecord) -> None:
+        """Reject a second digest (X1, X2, X4 to X6), or both NULLIFY and FINALIZE in one view (X3)."""
+        known = self._records.get(_get_key(record))
+        if known is not None:
+            raise InvariantViolation(f"equivocation: {record.kind.name} {record.number} is logged with another digest")
+        opposite = {RecordKind.NULLIFY: RecordKind.FINALIZE, RecordKind.FINALIZE: RecordKind.NULLIFY}.get(record.kind)
+        if opposite is not None and (opposite, record.epoch, record.number) in self._records:
+            raise InvariantViolation(f"equivocation: {record.kind.name} and {opposite.name} in view {record.number}")
+
+    def sync(self) -> None:
+        """Write and sync any buffered records."""
+        if not self._buffer:
+            return
+        self._write(b"".join(self._buffer))
+        self._appended_count += len(self._buffer)
+        self._buffer.clear()
+
+    def rotate_if_full(self, mark: FinalizedMark) -> None:
+        """Replace a full segment with one that starts at `mark`, provided that the mark is newer and all is synced."""
+        is_newer = mark.epoch == self.mark.epoch and mark.view > self.mark.view
+        if self._appended_count < MAX_SEGMENT_RECORDS or self._buffer or not is_newer:
+            return
+        carried = select_live_records(self._records.values(), mark)
+        headers = [header for header in self._headers.values() if header.view >= mark.view]
+        certificates = [certificate for certificate in self._certificates.values() if certificate.view >= mark.view]
+        self._replace_segment(mark, carried, headers, certificates)
+
+    def start_epoch(self, epoch: Epoch) -> None:
+        """Start the segment of a later epoch, which keeps only the records of a rollback (D3, E5)."""
+        if epoch > self.mark.epoch:
+            rollbacks = [record for record in self._records.values() if record.kind is RecordKind.ROLLBACK]
+            self._replace_segment(FinalizedMark(epoch, 0, 0, ZERO_DIGEST, None), rollbacks, (), ())
+
+    def _replace_segment(
+        self,
+        mark: FinalizedMark,
+        carried: Sequence[VoteRecord],
+        headers: Sequence[BlockHeader],
+        certificates: Sequence[Certificate],
+    ) -> None:
+        number = self.position.segment + 1
+        data = encode_segment(mark, carried, headers, certificates)
+        self._disk.replace(get_segment_path(self._directory, number), data)
+        old = self._file
+        self._file = AppendFile(get_segment_path(self._directory, number), self._disk)
+        old.close()
+        remove_file(old.path)
+        self.mark, self.position, self._appended_count = mark, VoteLogPosition(number, len(data)), 0
+        self._records = {_get_key(record): record for record in carried}
+        self._headers = {header.digest: header for header in headers}
+        self._certificates = {_get_certificate_key(certificate): certificate for certificate in certificates}
+
+    def close(self) -> None:
+        """Close the file and discard any buffered records."""
+        self._file.close()
+
+
+def create_vote_log(directory: Path, mark: FinalizedMark, disk: Disk) -> None:
+    """Write the first segment, which distinguishes a new log from a lost one. Raise `StoreError` if a log exists."""
+    with wrap_os_errors("create", directory):
+        directory.mkdir(parents=True, exist_ok=True)
+    if _list_segments(directory):
+        raise StoreError(f"{directory} already contains a vote log", check="vote_log.exists")
+    disk.replace(get_segment_path(directory, 1), encode_segment(mark, (), (), ()))
+
+
+def open_vote_log(directory: Path, disk: Disk) -> VoteLog:
+    """Open the newest segment, make it durable, truncate its torn tail and delete older segments (D1).
+
+    Raises:
+        UnusableVoteLogError: The log is missing or corrupt.
+    """
+    segments = _list_segments(directory)
+    if not segments:
+        raise UnusableVoteLogError(f"vote log is missing: no segment in {directory.name}/", check="vote_log.missing")
+    number, path = segments[-1]
+    disk.rewrite(path)
+    content = read_segment(path)
+    for _, older in segments[:-1]:
+        remove_file(older)
+    return VoteLog(directory, number, content, disk)
+
+
+def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
+    """Return a log's mark and records without modifying it. `path` is a segment or the log's directory."""
+    if path.is_dir():
+        segments = _list_segments(path)
+        if not segments:
+            raise UnusableVoteLogError(f"vote log is missing: no segment in {path.name}/", check="vote_log.missing")
+        path = segments[-1][1]
+    content = read_segment(path)
+    return content.mark, content.records
+
+
+def read_segment(path: Path) -> SegmentContent:
+    """Read and parse a segment file, or raise `UnusableVoteLogError`."""
+    with wrap_os_errors("read", path):
+        data = try_read(path.read_bytes)
+    if data is None:
+        raise UnusableVoteLogError(f"vote log {path.name} has an unreadable sector", check="vote_log.corrupt")
+    return parse_segment(data, path.name)
+
+
+def parse_segment(data: bytes, name: str) -> SegmentContent:
+    """Parse the segment called `name`, ignoring a torn tail. Other corruption raises `UnusableVoteLogError` (D1)."""
+    frames = list(scan_frames(data))
+    valid_bytes = frames[-1].offset + frames[-1].length if frames else 0
+    if not frames:
+        raise UnusableVoteLogError(f"vote log {name} is corrupt at byte 0", check="vote_log.corrupt")
+    # mutant: torn_write_as_corruption
+    if valid_bytes < len(data) and has_write_marker_after(data, valid_bytes):
+        raise UnusableVoteLogError(f"vote log {name} is corrupt at byte {valid_bytes}", check="vote_log.corrupt")
+    try:
+        headers = tuple(decode_header(frame) for frame in frames[1:] if frame.kind == FrameKind.HEADER)
+        certificates = tuple(decode_certificate(frame) for frame in frames[1:] if frame.kind == FrameKind.CERTIFICATE)
+        records = tuple(decode_vote_record(frame) for frame in frames[1:] if frame.kind not in _NON_RECORD_KINDS)
+        # mutant: newest_records_dropped
+        return SegmentContent(decode_mark(frames[0]), records, headers, certificates, valid_bytes)
+    except DecodeError as error:
+        raise UnusableVoteLogError(
+            f"vote log {name} has an invalid record: {error}", check="vote_log.corrupt"
+        ) from error
+
+
+def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> tuple[VoteRecord, ...]:
+    """Return the records that rotation must copy to the next segment.
+
+    These are the proposals and votes from the mark's view onwards (C4), the batch acknowledgements (HAVE) for
+    unfinalized lane positions (L4), the newest own batches and commitments, and any record of a rollback (D3).
+    """
+    logged = list(records)
+    # mutant: rotation_drops_votes
+    views = [record for record in logged if record.kind in VIEW_KINDS and record.number >= mark.view]
+    haves = [record for record in logged if record.kind is RecordKind.HAVE and _is_unfinalized(record, mark)]
+    kinds = (RecordKind.OWN_BATCH, RecordKind.COMMITMENT, RecordKind.ROLLBACK)
+    return (*views, *haves, *(record for kind in kinds for record in _newest(logged, kind)))
+
+
+def _is_unfinalized(record: VoteRecord, mark: FinalizedMark) -> bool:
+    """Return whether a HAVE record's lane position is above the tip that the marked block finalized."""
+    lane, position = split_have_number(record.number)
+    return mark.header is None or lane >= len(mark.header.cut) or position > mark.header.cut[lane].position
+
+
+def get_segment_path(directory: Path, number: int) -> Path:
+    """Return the path of a segment."""
+    return directory / f"{number:08d}.log"
+
+
+def _newest(records: Sequence[VoteRecord], kind: RecordKind) -> list[VoteRecord]:
+    return sorted((r for r in records if r.kind is kind), key=lambda r: r.number)[-MAX_CARRIED_PER_KIND:]
+
+
+def _get_key(record: VoteRecord) -> tuple[RecordKind, int, int]:
+    return (record.kind, record.epoch, record.number)
+
+
+def _get_certificate_key(certificate: Certificate) -> tuple[VoteKind, int, int, Digest]:
+    return (certificate.kind, certificate.epoch, certificate.view, certificate.digest)
+
+
+def encode_segment(
+    mark: FinalizedMark,
+    records: Sequence[VoteRecord],
+    headers: Sequence[BlockHeader],
+    certificates: Sequence[Certificate],
+) -> bytes:
+    """Return a new segment's bytes. They end with a write marker, so corruption in them is never a torn tail."""
+    justification = [*map(encode_certificate, certificates), *map(encode_header, headers)]
+    data = b"".join([encode_mark(mark), *justification, *map(encode_vote_record, records)])
+    return data + encode_write_marker(len(data))
+
+
+def _list_segments(directory: Path) -> list[tuple[int, Path]]:
+    return sorted((int(path.stem), path) for path in directory.glob("[0-9]" * 8 + ".log"))
+
+
+def make_genesis_mark(digest: Digest) -> FinalizedMark:
+    """Return the mark of a new log, which is the genesis block at view 0."""
+    return FinalizedMark(0, 0, 0, digest, None)

@@ -1,0 +1,220 @@
+"""The leader's role in consensus: choosing a parent and a cut, and proposing one block per view (P1-P6).
+
+A cut names the newest batch of each validator's lane that the block orders. `Consensus` calls `Leader.try_propose`
+whenever its state may have changed.
+
+A lane is one validator's hash chain of batches. The spam window is the range of recent blocks whose useless items
+determine whether a lane is throttled. Validators vote to notarize (accept) a block, to finalize it, or to nullify
+(skip) a view.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+from sequencer.ordering.consensus import voting_rules as rules
+from sequencer.ordering.consensus.equivocation import inspect_proposal
+from sequencer.ordering.consensus.state import ConsensusState
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.ordering.consensus.voter import Voter
+from sequencer.protocol.chain.block import BlockHeader, Proposal, compute_flags
+from sequencer.protocol.chain.vote import Certificate, VoteKind
+from sequencer.protocol.host.effects import Broadcast
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Cut, Digest, Instant, View
+
+FULL_PACE_BATCHES = 3
+"""A leader waits the whole `pace_ms` after a parent that ordered at least this many batches (P4)."""
+
+
+class Parent(NamedTuple):
+    """The block that a proposal extends, with the certificates that justify the choice."""
+
+    view: View
+    digest: Digest
+    justification: tuple[Certificate, ...]
+
+
+def choose_parent(
+    view: View,
+    finalized_view: View,
+    finalized_digest: Digest,
+    finalization: Certificate | None,
+    get_record: Callable[[View], ViewRecord | None],
+) -> Parent | None:
+    """Return the highest notarized or finalized block separated from `view` only by nullified views (P1).
+
+    A view that is both notarized and nullified counts as notarized. The result is None if a certificate is missing,
+    including the finalization, which a node may lack after state sync (R2).
+    """
+    skipped: list[Certificate] = []
+    for below in range(view - 1, finalized_view, -1):
+        record = get_record(below)
+        # mutant: parent_too_low
+        notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
+        if notarization is not None:
+            return Parent(below, notarization.digest, (notarization, *skipped))
+        nullification = record.get_certificate(VoteKind.NULLIFY) if record else None
+        if nullification is None:
+            return None
+        skipped.append(nullification)
+    if finalization is None and finalized_view > 0:
+        return None
+    anchor = () if finalization is None else (finalization,)
+    return Parent(finalized_view, finalized_digest, (*anchor, *skipped))
+
+
+def compute_pace(parent: BlockHeader, grandparent: BlockHeader | None, parameters: Parameters) -> int:
+    """Return the minimum time in ms between receiving `parent` and proposing further batches (P4).
+
+    It grows with the number of batches that the parent ordered. A quiet chain therefore orders a batch at once, and a
+    busy one spreads the fixed cost of a view over many batches.
+    """
+    if grandparent is None:
+        return parameters.pace_ms
+    batches = sum(new.position - old.position for new, old in zip(parent.cut, grandparent.cut, strict=True))
+    return parameters.pace_ms * min(batches, FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+
+
+def make_header(parent_header: BlockHeader, cut: Cut, parent: Parent, view: View, now: Instant) -> BlockHeader:
+    """Build the header for `view`, with a timestamp later than the parent's (P5)."""
+    # mutant: block_time_ignores_clock, height_skipped.2
+    return replace(
+        parent_header,
+        view=view,
+        height=parent_header.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=max(parent_header.time_ms + 1, now.wall_ms),
+        cut=cut,
+    )
+
+
+class Leader:
+    """Proposes in the views that this validator leads, and stores the proposals of all leaders."""
+
+    def __init__(self, state: ConsensusState, voter: Voter) -> None:
+        self._state = state
+        self._voter = voter
+
+    def store_proposal(self, proposal: Proposal, now: Instant) -> None:
+        """Store the first valid proposal of a view. Later ones are only checked for equivocation (V2)."""
+        state = self._state
+        if proposal.header.view <= state.finality.view:
+            return
+        record = state.get_record(proposal.header.view)
+        inspect_proposal(state, record, proposal)
+        if record.proposal is None:
+            record.proposal = proposal
+            record.proposal_received_ms = now.mono_ms
+            record.mark_seen(now.mono_ms)
+            state.tree.add(proposal.header)
+            state.fetcher.on_received(proposal.header.digest)
+        else:
+            state.counters.proposals_redundant += 1
+
+    def start_timeout_if_work(self, now: Instant) -> None:
+        """Start the view's timeouts once there is a proposal or a batch to order (T2, T3)."""
+        clock = self._state.clock
+        if clock.work_since_ms is None and (self._state.record.proposal is not None or self._has_work()):
+            clock.work_since_ms = now.mono_ms
+
+    def _has_work(self) -> bool:
+        """Return whether a quorum is known to hold batches that the next block could order."""
+        state = self._state
+        if state.is_cut_frozen:
+            return False
+        parent = self._choose_parent()
+        header = None if parent is None else state.tree.get(parent.digest)
+        return state.availability.has_supported_tips_above((header or state.tree.head).cut)
+
+    def try_propose(self, now: Instant) -> None:
+        """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
+        state, record = self._state, self._state.record
+        state.clock.propose_ms = None
+        is_leader = state.leader == state.own_index and state.signer.can_sign
+        # mutant: leaders_stop_proposing
+        if not is_leader or not rules.may_propose(record, state.signer.min_view):
+            return
+        parent = self._choose_parent()
+        header = None if parent is None else state.tree.get(parent.digest)
+        if parent is None or header is None:
+            self._wait_for_parent(record, parent, now)
+        else:
+            self._propose_when_due(record, parent, header, now)
+
+    def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
+        """Choose the cut, then propose it or set the proposal timer (P2, P4)."""
+        state, cut = self._state, parent_header.cut
+        is_suffix = parent_header.is_closing or parent_header.is_suffix
+        if not (state.is_cut_frozen or is_suffix):
+            limits = state.availability.get_lane_limits(parent_header.height).proposing
+            if not state.is_stable:
+                # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
+                limits = (1,) * len(limits)
+            cut = state.availability.get_proposable_cut(cut, limits, state.is_stable, now.mono_ms)
+        due_ms = now.mono_ms if is_suffix else self._compute_proposal_time(parent_header, cut)
+        if now.mono_ms < due_ms:
+            state.clock.propose_ms = due_ms
+        else:
+            header = make_header(parent_header, cut, parent, state.view, now)
+            flags = compute_flags(parent_header, header.time_ms, state.closing_time_ms)
+            self._propose(record, parent, replace(header, flags=flags), now)
+
+    def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:
+        """Return the monotonic time in ms at which to propose `cut`. An empty block waits for `idle_ms` (P4)."""
+        state = self._state
+        if cut != parent.cut:
+            pace_ms = compute_pace(parent, state.tree.get(parent.parent_digest), state.parameters)
+            # mutant: pace_ignored
+            return state.get_record(parent.view).proposal_received_ms + max(pace_ms, state.min_pace_ms)
+        if not state.is_halted and state.availability.has_weakly_held_batches_above(cut):
+            # Peers that hold these batches have started their timeouts and will not wait for `idle_ms` (T2).
+            return state.clock.entered_ms + min(state.clock.timeout_ms, state.parameters.idle_ms)
+        # mutant: no_idle_blocks
+        return state.clock.entered_ms + state.parameters.idle_ms
+
+    def _wait_for_parent(self, record: ViewRecord, parent: Parent | None, now: Instant) -> None:
+        """Request the missing header or certificates, and nullify the view after one view timeout (P1, P6)."""
+        state = self._state
+        if parent is not None:
+            self._request_parent(parent, now)
+        else:
+            low, high = state.find_parent_gap()
+            for peer in state.exclude_self(range(state.committee.size)):
+                state.request_certificates(peer, low, high, now.mono_ms)
+        state.clock.propose_ms = state.clock.entered_ms + state.clock.timeout_ms
+        if now.mono_ms >= state.clock.propose_ms:
+            state.clock.propose_ms = None
+            self._voter.abandon_view(record, now)
+
+    def _request_parent(self, parent: Parent, now: Instant) -> None:
+        """Request the parent's header from a weak quorum of its signers (P6, C2).
+
+        A weak quorum includes a correct validator, and the leader has no time for a second attempt.
+        """
+        state = self._state
+        state.get_or_fetch_header(parent.digest, range(state.committee.size), now.mono_ms)
+        signers = next((each.signers for each in parent.justification if each.digest == parent.digest), ())
+        for count, signer in enumerate(signers):
+            state.get_or_fetch_header(parent.digest, (signer,), now.mono_ms)
+            if state.committee.is_weak_quorum(signers[: count + 1]):
+                break
+
+    def _propose(self, record: ViewRecord, parent: Parent, header: BlockHeader, now: Instant) -> None:
+        state = self._state
+        signature = state.signer.sign_proposal(record, header, state.effects)
+        justification = parent.justification[: state.parameters.max_justification_certificates]
+        # mutant: proposal_unjustified
+        proposal = Proposal(header, justification, signature)
+        state.effects.append(Broadcast(proposal))
+        self.store_proposal(proposal, now)
+        self.start_timeout_if_work(now)
+
+    def _choose_parent(self) -> Parent | None:
+        state = self._state
+        return choose_parent(
+            state.view, state.finality.view, state.finality.digest, state.finality.certificate, state.records.get
+        )

@@ -1,0 +1,62 @@
+"""Detect that this validator's key has signed messages that its vote log lacks (D3).
+
+This happens when a home directory is restored from a backup, or when two nodes use one key. The validator could then
+equivocate, so it must stop signing. Only certificates and finalized blocks count as proof, which Byzantine peers cannot
+forge.
+
+A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds.
+"""
+
+from __future__ import annotations
+
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.host.peer_messages import Have
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.primitives import Position, ValidatorIndex, View
+
+MAX_RESUME_AGE_MS = 10_000
+"""A validator whose newest block is older than this at startup hears from a quorum before it votes."""
+ROLLBACK_REASON = (
+    "this validator's key has signed messages that are missing from its vote log; the home was restored from a backup "
+    'or another node uses the same key (D3); see "Backups" in docs/operations.md'
+)
+
+
+class RollbackDetector:
+    """Compares the signatures that the network attributes to a validator with its own records."""
+
+    def __init__(self, committee: Committee, own_index: ValidatorIndex, logged_view: View) -> None:
+        """`logged_view` is the highest view that was signed or finalized according to the store at startup."""
+        self._committee = committee
+        self._own_index = own_index
+        self._logged_view = logged_view
+        self._first_proposed_view: View | None = None
+        self._lane_confirmations = {own_index}
+        self.is_lane_confirmed = committee.is_quorum(self._lane_confirmations)
+        """Whether a quorum has reported no batch of this validator's lane that the validator has forgotten."""
+        self.is_detected = False
+
+    def on_proposed(self, view: View) -> None:
+        """Record a proposal that this process signed."""
+        self._first_proposed_view = self._first_proposed_view or view
+
+    def on_have(self, peer: ValidatorIndex, have: Have, lane_top: Position) -> None:
+        """Count a peer that holds nothing above `lane_top`, the position of this validator's newest known batch."""
+        held = (entry.position for entry in have.entries if entry.lane == self._own_index)
+        if max((have.delivered[self._own_index], *held)) <= lane_top:
+            self._lane_confirmations.add(peer)
+            self.is_lane_confirmed = self._committee.is_quorum(self._lane_confirmations)
+
+    def check_certificate(self, certificate: Certificate, record: ViewRecord) -> None:
+        """Look for an unlogged vote in a verified certificate. The view must be above the finalized one."""
+        if self._own_index in certificate.signers:
+            self.is_detected |= record.signed.get(RecordKind(certificate.kind)) != certificate.digest
+
+    def check_finalized(self, header: BlockHeader, lane_top: Position | None) -> None:
+        """Look for an unlogged proposal or batch in a finalized block. `lane_top` is None if the lane is disabled."""
+        is_unlogged_view = self._logged_view < header.view < (self._first_proposed_view or header.view + 1)
+        self.is_detected |= is_unlogged_view and self._committee.get_leader(header.view) == self._own_index
+        self.is_detected |= lane_top is not None and header.cut[self._own_index].position > lane_top

@@ -1,0 +1,205 @@
+"""View timeouts and the timers derived from them (T1-T6).
+
+The view timeout is an estimate of one message delay. It grows by a factor of 1.5 as views fail, and `TimeoutBackoff`
+carries that growth over to later blocks. Consensus creates a `ViewClock` with the deadlines of each view that it
+enters. `ActivityTracker` identifies leaders that are not worth waiting for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.vote import Vote
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import ValidatorIndex, View
+
+_MAX_EXPONENT = 40
+PROPOSAL_TIMEOUT_FACTOR = 3
+"""A validator waits this many view timeouts for a proposal (T2)."""
+ADVANCE_TIMEOUT_FACTOR = 5
+"""A validator waits this many view timeouts for a certificate, and between resends of its vote (T3, T4)."""
+MAX_GROWTH_VIEWS = 4
+"""The timeout grows after at most this many failed views, so that large committees also adapt quickly."""
+DECAY_FINALIZATIONS = 32
+"""The backoff exponent falls by one after this many finalizations without growth."""
+FINALITY_DELAYS = 2
+"""The number of message delays between a proposal's arrival and its finalization (T6)."""
+
+
+def compute_growth_views(committee: Committee) -> int:
+    """Return the number of consecutive failed views per step of timeout growth (T1).
+
+    Failures point to a short timeout only once they outnumber the longest possible run of Byzantine leaders.
+    """
+    return min(committee.max_faulty_leader_run + 1, MAX_GROWTH_VIEWS)
+
+
+def compute_growth(view: View, finalized_view: View, committee: Committee) -> int:
+    """Return the growth steps due to unfinalized views before `view`. The first two do not count (T1)."""
+    return max(0, view - 1 - finalized_view - 2) // compute_growth_views(committee)
+
+
+def compute_view_timeout(
+    view: View, finalized_view: View, committee: Committee, parameters: Parameters, backoff: int = 0
+) -> int:
+    """Return the view timeout in ms: the base timeout times 1.5 ** (backoff + growth), up to the maximum (T1)."""
+    # mutant: timeout_constant
+    exponent = min(backoff + compute_growth(view, finalized_view, committee), _MAX_EXPONENT)
+    grown_ms = parameters.view_timeout_base_ms * int(3**exponent) // (1 << exponent)
+    return min(grown_ms, parameters.max_view_timeout_ms)
+
+
+class TimeoutBackoff:
+    """The part of the timeout exponent that persists across finalizations (T6).
+
+    Without it, a slow network would need several failed views for every block. Views also fail because of faulty
+    leaders or withheld votes, so the exponent rises only as far as measured latency requires. It falls as soon as the
+    median latency allows. This is safe because a Byzantine validator can slow a block down but cannot speed it up.
+    """
+
+    def __init__(self) -> None:
+        self.exponent = 0
+        self._stable_finalizations = 0
+        self._latencies_ms: list[int] = []
+        """Recent block latencies, enough to include one from a correct leader."""
+
+    def on_finalized(self, abandoned_views: int, latency_ms: int, committee: Committee, parameters: Parameters) -> None:
+        """Adjust the exponent after a finalization.
+
+        `abandoned_views` counts this validator's nullify votes since the previous finalization, so views skipped in
+        catch-up have no effect. `latency_ms` runs from the block's arrival to its finalization, and is 0 if unknown.
+        """
+        leaders = committee.max_faulty_leader_run + 1
+        # mutant: runaway_backoff.1
+        before, growth = self.exponent, abandoned_views // compute_growth_views(committee)
+        while self.exponent < min(before + growth, _MAX_EXPONENT):
+            # mutant: runaway_backoff.2
+            if latency_ms <= _compute_covered_latency(self.exponent, committee, parameters):
+                break
+            self.exponent += 1
+        if latency_ms > 0:
+            self._latencies_ms = [*self._latencies_ms, latency_ms][-leaders:]
+        while self.exponent > 0 and len(self._latencies_ms) == leaders:
+            median_ms = sorted(self._latencies_ms)[leaders // 2]
+            # mutant: runaway_backoff.3
+            if median_ms > _compute_covered_latency(self.exponent - 1, committee, parameters):
+                break
+            self.exponent -= 1
+        self._stable_finalizations = 0 if self.exponent > before else self._stable_finalizations + 1
+        if self._stable_finalizations == DECAY_FINALIZATIONS:
+            self.exponent, self._stable_finalizations = max(0, self.exponent - 1), 0
+
+
+def _compute_covered_latency(exponent: int, committee: Committee, parameters: Parameters) -> int:
+    """Return the longest block latency in ms that this backoff exponent covers."""
+    return FINALITY_DELAYS * compute_view_timeout(0, 0, committee, parameters, exponent)
+
+
+@dataclass(slots=True)
+class ViewClock:
+    """The timers of one view. Points in time are monotonic milliseconds, and None means not scheduled."""
+
+    entered_ms: int
+    timeout_ms: int
+    """The view timeout, a duration (T1)."""
+    idle_ms: int
+    """How long an idle leader waits before it proposes an empty block."""
+    is_leader_inactive: bool = False
+    """Whether to abandon the view without waiting for a proposal (T5)."""
+    work_since_ms: int | None = None
+    """When this node first saw a proposal or batches to order (T2, T3)."""
+    propose_ms: int | None = None
+    """When this validator, as leader, will propose (P4)."""
+    recheck_ms: int | None = None
+    """When to evaluate the pending proposal again (V7, L8)."""
+    retry_ms: int | None = None
+    """When to resend the nullify or finalize vote (T4)."""
+    forward_ms: int | None = None
+    """When to send the leader the certificate that opened this view (F1)."""
+
+    def start_retry(self, now_ms: int) -> None:
+        """Schedule the next resend of the nullify or finalize vote (T4)."""
+        # mutant: resend_too_soon
+        self.retry_ms = now_ms + ADVANCE_TIMEOUT_FACTOR * self.timeout_ms
+
+    def shorten(self, timeout_ms: int, now_ms: int) -> None:
+        """Restart the timers with `timeout_ms` if it is shorter than the current timeout (T1)."""
+        if timeout_ms >= self.timeout_ms:
+            return
+        self.entered_ms, self.timeout_ms = now_ms, timeout_ms
+        if self.work_since_ms is not None:
+            self.work_since_ms = now_ms
+        if self.retry_ms is not None:
+            self.retry_ms = min(self.retry_ms, now_ms + ADVANCE_TIMEOUT_FACTOR * timeout_ms)
+        if self.forward_ms is not None:
+            self.forward_ms = min(self.forward_ms, now_ms + timeout_ms // 2)
+
+    def get_next_timeout(self, is_proposed: bool) -> int:
+        """Return when to abandon the view or, if that has happened, when to resend the vote (T2, T3, T4)."""
+        return self.compute_deadline(is_proposed) if self.retry_ms is None else self.retry_ms
+
+    def compute_deadline(self, is_proposed: bool) -> int:
+        """Return the deadline for a proposal (T2) or, once one has arrived, for a certificate (T3).
+
+        Both count from `work_since_ms`, or from the end of the idle period if that is earlier.
+        """
+        if self.is_leader_inactive and not is_proposed:
+            return self.entered_ms
+        latest_start_ms = self.entered_ms + self.idle_ms
+        start_ms = latest_start_ms if self.work_since_ms is None else min(self.work_since_ms, latest_start_ms)
+        # mutant: no_nullify, timeout_too_short, timeout_too_long, certificate_not_awaited
+        return start_ms + (ADVANCE_TIMEOUT_FACTOR if is_proposed else PROPOSAL_TIMEOUT_FACTOR) * self.timeout_ms
+
+
+def make_view_clock(
+    view: View, finalized_view: View, committee: Committee, parameters: Parameters, backoff: int, now_ms: int
+) -> ViewClock:
+    """Return the clock for a view entered at `now_ms`."""
+    timeout_ms = compute_view_timeout(view, finalized_view, committee, parameters, backoff)
+    return ViewClock(now_ms, timeout_ms, parameters.idle_ms)
+
+
+class ActivityTracker:
+    """Tracks the last verified message from each validator, measured in views entered by this node (T5)."""
+
+    def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
+        self._committee = committee
+        self._own_index = own_index
+        self._views_entered = 0
+        self._last_active = [0] * committee.size
+        self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
+
+    def on_view_entered(self) -> None:
+        """Advance time by one view."""
+        self._views_entered += 1
+
+    def record_verified(self, signers: Iterable[ValidatorIndex]) -> None:
+        """Mark the signers of a verified proposal or certificate as active."""
+        for signer in signers:
+            self._last_active[signer] = self._views_entered
+
+    def record_unverified(self, peer: ValidatorIndex, vote: Vote) -> None:
+        """Store the peer's latest vote. It is verified only if the peer later appears inactive."""
+        self._latest_votes[peer] = self._views_entered, vote
+
+    def is_inactive(self, leader: ValidatorIndex, verify: Callable[[Vote], bool]) -> bool:
+        """Return whether `leader` has been silent for n views while a quorum was active (n validators)."""
+        if leader == self._own_index or self._is_recent(self._last_active[leader]):
+            return False
+        active = [
+            index
+            for index in range(self._committee.size)
+            if index == self._own_index or self._is_recent(self._last_active[index])
+        ]
+        if not self._committee.is_quorum(active):
+            return False
+        views, vote = self._latest_votes.pop(leader, (0, None))
+        if vote is not None and self._is_recent(views) and verify(vote):
+            self._last_active[leader] = views
+        return not self._is_recent(self._last_active[leader])
+
+    def _is_recent(self, views: int) -> bool:
+        # mutant: inactive_too_soon
+        return self._views_entered - views <= self._committee.size

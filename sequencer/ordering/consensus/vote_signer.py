@@ -1,0 +1,167 @@
+"""Signing of this validator's votes and proposals (V10, V11, V12, P5).
+
+Each new signature is preceded by an effect that appends it to the vote log, so a restart cannot cause an equivocation.
+The record includes its justification: the notarizations and nullifications that led to the view. The caller checks
+`voting_rules` first and broadcasts the result.
+
+An observer is a validator that lost its record of signed votes and no longer signs. A node raises the alarm and stops
+signing when it detects a safety violation. HELLO is the first message on a connection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from sequencer.ordering.consensus.rollback import RollbackDetector
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.host.effects import Effect, PersistVote
+from sequencer.protocol.host.peer_messages import MAX_HELLO_VOTES
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.primitives import Digest, Epoch, View
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+
+_VOTE_KINDS = (VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE)
+
+
+class VoteSigner:
+    """The consensus key and recovered vote log for one epoch. `signer` is None on a node that does not vote."""
+
+    def __init__(
+        self,
+        chain_id: Digest,
+        epoch: Epoch,
+        signer: Signer | None,
+        log: Iterable[VoteRecord],
+        certificates: Iterable[Certificate] = (),
+    ) -> None:
+        self._chain_id = chain_id
+        self._epoch = epoch
+        self._signer = signer
+        self.can_sign = signer is not None
+        """False on full nodes and observers, and after an alarm."""
+        # mutant: old_epoch_wal.1, vote_log_not_restored
+        self.logged = tuple(
+            record for record in log if record.epoch == epoch and record.kind in RecordKind and _is_view_record(record)
+        )
+        """This epoch's votes and proposals from before the restart (R1)."""
+        self.highest_view: View = max((record.number for record in self.logged), default=0)
+        """Nothing new may be signed below this view (R1)."""
+        # mutant: nullify_after_finalize.2, votes_not_resent.2
+        self.logged_certificates = tuple(certificates)
+        """Certificates recovered from the vote log. They were verified before they were logged (R1)."""
+        self._logged_keys = frozenset((certificate.view, certificate.kind) for certificate in self.logged_certificates)
+        self._unlogged: dict[tuple[View, VoteKind], Certificate] = {}
+        """Notarizations and nullifications of unfinalized views that are not in the log yet."""
+        self.rollback: RollbackDetector | None = None
+        """Set by the replica if the validator checks that its vote log is complete (D3)."""
+        self.is_paused = False
+        """Whether the process has yet to hear from a quorum, so that its view may be that of an old backup (D3)."""
+
+    @property
+    def min_view(self) -> View:
+        """The lowest view in which something new may be signed. No view qualifies while paused (R1, D3)."""
+        return U64_MAX if self.is_paused else self.highest_view
+
+    def check_logged(self, certificate: Certificate, record: ViewRecord) -> None:
+        """Stop signing if a certificate of an unfinalized view has a vote that this validator has forgotten (D3)."""
+        if self.rollback is not None:
+            self.rollback.check_certificate(certificate, record)
+            if self.rollback.is_detected:
+                self.stop()
+
+    def raise_highest_view(self, view: View) -> None:
+        """Forbid new signatures below `view`, which the node had reached before state sync (C3, R2)."""
+        self.highest_view = max(self.highest_view, view)
+
+    def add_justification(self, certificate: Certificate) -> None:
+        """Queue a notarization or nullification to be logged with the next vote that depends on it (R1)."""
+        key = (certificate.view, certificate.kind)
+        # mutant: certificates_not_logged
+        if self.can_sign and key not in self._logged_keys:
+            self._unlogged[key] = certificate
+
+    def prune_justification(self, finalized_view: View) -> None:
+        """Discard queued certificates up to the finalized view, which no vote needs any more (R1)."""
+        for key in [key for key in self._unlogged if key[0] <= finalized_view]:
+            del self._unlogged[key]
+
+    def stop(self) -> None:
+        """Stop signing permanently (C2)."""
+        self._signer, self.can_sign = None, False
+
+    def cast(
+        self,
+        record: ViewRecord,
+        kind: VoteKind,
+        digest: Digest,
+        effects: list[Effect],
+        header: BlockHeader | None = None,
+    ) -> Vote:
+        """Append the vote's log record to `effects`, add it to `record`, and return the signed vote.
+
+        A notarize vote is logged with its `header`, and every vote with its justification. If all validators crash at
+        once, their logs may hold the only remaining copies (R1).
+        """
+        logged = RecordKind(kind)
+        justification = self._pop_justification(record.view if kind is VoteKind.FINALIZE else record.view - 1)
+        # mutant: vote_not_logged
+        effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, justification))
+        record.signed[logged] = digest
+        return self.sign_vote(record.view, kind, digest)
+
+    def sign_vote(self, view: View, kind: VoteKind, digest: Digest) -> Vote:
+        """Sign a vote that is already logged. Signing is deterministic, so a resent vote is identical."""
+        signature = self._sign(SignatureKind(kind), view, digest)
+        return Vote(kind, self._epoch, view, digest, signature)
+
+    def sign_proposal(self, record: ViewRecord, header: BlockHeader, effects: list[Effect]) -> bytes:
+        """Append the proposal's log record to `effects` and return the signature (P5)."""
+        logged = VoteRecord(RecordKind.PROPOSAL, self._epoch, header.view, header.digest)
+        effects.append(PersistVote(logged, header, self._pop_justification(record.view - 1)))
+        record.signed[RecordKind.PROPOSAL] = header.digest
+        if self.rollback is not None:
+            self.rollback.on_proposed(header.view)
+        return self._sign(SignatureKind.PROPOSAL, header.view, header.digest)
+
+    def sign_logged_votes(self, record: ViewRecord) -> list[Vote]:
+        """Recreate the votes that this validator has cast in the view (F5)."""
+        return [
+            self.sign_vote(record.view, kind, record.signed[RecordKind(kind)])
+            for kind in _VOTE_KINDS
+            if RecordKind(kind) in record.signed
+        ]
+
+    def collect_hello_votes(self, records: Mapping[View, ViewRecord], finalized_view: View) -> tuple[Vote, ...]:
+        """Return this validator's newest votes above the finalized view, in view order, for a HELLO (F5)."""
+        # mutant: votes_not_resent.1
+        if not self.can_sign:
+            return ()
+        newest: list[Vote] = []
+        for view in sorted((view for view in records if view > finalized_view), reverse=True):
+            newest = [*self.sign_logged_votes(records[view]), *newest]
+            if len(newest) >= MAX_HELLO_VOTES:  # Views accumulate while finality is stalled.
+                break
+        return tuple(newest[-MAX_HELLO_VOTES:])
+
+    def _pop_justification(self, last_view: View) -> tuple[Certificate, ...]:
+        """Remove and return the unlogged certificates up to `last_view`, by view and with nullifications first."""
+        keys = [key for key in self._unlogged if key[0] <= last_view]
+        return tuple(self._unlogged.pop(key) for key in sorted(keys, key=lambda key: (key[0], -key[1])))
+
+    def _sign(self, kind: SignatureKind, view: View, digest: Digest) -> bytes:
+        assert self._signer is not None  # Callers check `can_sign`.
+        return self._signer.sign(compute_signing_bytes(self._chain_id, self._epoch, kind, view, digest))
+
+
+def attach_entry_certificate(vote: Vote, entry: Certificate | None, is_resend: bool) -> Vote:
+    """Return the vote with the resend flag and the certificate that opened its view (F3, V11)."""
+    # mutant: no_certificate_forwarding.4, entry_not_attached
+    return Vote(vote.kind, vote.epoch, vote.view, vote.digest, vote.signature, is_resend, entry)
+
+
+def _is_view_record(record: VoteRecord) -> bool:
+    return record.kind in (RecordKind.PROPOSAL, RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE)

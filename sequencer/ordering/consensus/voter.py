@@ -1,0 +1,146 @@
+"""The voter's role in consensus: notarizing the current proposal or nullifying the view (V1-V11).
+
+`voting_rules` decides whether a vote is allowed. `Voter` acts on the result by voting, or by fetching the headers and
+batches that are missing. `Consensus` calls it on timeouts and whenever its state may have changed.
+
+A lane is one validator's hash chain of batches. A tip is the position and digest of one batch.
+"""
+
+from __future__ import annotations
+
+from sequencer.ordering.consensus import voting_rules as rules
+from sequencer.ordering.consensus.equivocation import report_invalid_cut
+from sequencer.ordering.consensus.state import ConsensusState
+from sequencer.ordering.consensus.view_change import ViewChange
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.ordering.consensus.vote_signer import attach_entry_certificate
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host.effects import BanPeer, Broadcast
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.primitives import Instant
+
+LATE_DIVISOR = 2
+"""A lane is penalized if its batches delay a vote by `view_timeout_base_ms` divided by this value (L8)."""
+
+
+class Voter:
+    """Casts this validator's notarize and nullify votes."""
+
+    def __init__(self, state: ConsensusState, view_change: ViewChange) -> None:
+        self._state = state
+        self._view_change = view_change
+
+    def try_notarize(self, now: Instant) -> None:
+        """Evaluate the current proposal, then vote for it, nullify the view, or wait for missing data (V1, V10)."""
+        state, record = self._state, self._state.record
+        state.clock.recheck_ms = None
+        if record.proposal is None or not state.signer.can_sign:
+            return
+        if not rules.may_notarize(record, state.view, state.finality.view, state.signer.min_view):
+            return
+        header = record.proposal.header
+        result = self._check_proposal(header, now)
+        if isinstance(result, rules.Accept):
+            for lane in sorted(record.late_lanes):
+                state.availability.report_late(lane)
+            self._view_change.cast_vote(record, VoteKind.NOTARIZE, header.digest, now, header)
+        elif isinstance(result, rules.Reject):
+            if state.clock.retry_ms is None:
+                self.abandon_view(record, now)
+        else:
+            state.clock.recheck_ms = result.recheck_ms
+            self._fetch_batches(header, result, now)
+            self._record_late_lanes(record, result, now)
+
+    def _check_proposal(self, header: BlockHeader, now: Instant) -> rules.RuleResult:
+        """Apply V3-V9 and return the first result that is not `Accept`."""
+        state = self._state
+        result = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
+        if not isinstance(result, rules.Accept):
+            return result
+        sources = (state.leader, *range(state.committee.size))  # The leader must hold the parent.
+        parent = state.get_or_fetch_header(header.parent_digest, sources, now.mono_ms)
+        if parent is None:
+            return rules.Wait("header of the parent")
+        result = rules.check_epoch_end(header, parent, state.closing_time_ms)
+        if not isinstance(result, rules.Accept):
+            return result
+        result = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
+        if isinstance(result, rules.Reject) and result.rule == "V5" and state.record.proposal is not None:
+            report_invalid_cut(state, state.record.proposal, parent)
+        return self._check_inclusion(header, parent) if isinstance(result, rules.Accept) else result
+
+    def _check_inclusion(self, header: BlockHeader, parent: BlockHeader) -> rules.RuleResult:
+        """Withhold the vote if the proposal omits an overdue lane. This applies only while views succeed (V8)."""
+        state, record = self._state, self._state.record
+        if (
+            not state.inclusion.is_enabled
+            or state.is_cut_frozen
+            or header.is_suffix
+            or not state.is_stable
+            or state.leader == state.own_index
+        ):
+            return rules.Accept()
+        supported = state.availability.get_supported_tips()
+        omitted = state.inclusion.find_omitted_lane(header.view, state.leader, header.cut, parent.cut, supported)
+        if omitted is None:
+            return rules.Accept()
+        state.counters.proposals_omitting_lane += record.omitted_lane is None
+        record.omitted_lane = omitted
+        return rules.Wait(f"lane {omitted}")
+
+    def _fetch_batches(self, header: BlockHeader, result: rules.Wait, now: Instant) -> None:
+        """Request the missing batches from each lane's owner and from the leader (L6)."""
+        state = self._state
+        leader = state.committee.get_leader(header.view)
+        for lane, floor in result.missing_batches:
+            sources = state.exclude_self(dict.fromkeys((lane, leader)))
+            state.availability.fetch(lane, header.cut[lane], floor, sources, now.mono_ms)
+
+    def _record_late_lanes(self, record: ViewRecord, result: rules.Wait, now: Instant) -> None:
+        """Record the lanes whose batches have been missing for too long (L8).
+
+        The penalty applies only if the batches eventually arrive, because the leader may have invented the tip.
+        """
+        state = self._state
+        if not result.missing_batches:
+            return
+        if record.missing_since_ms is None:
+            record.missing_since_ms = now.mono_ms
+        late_ms = record.missing_since_ms + state.parameters.view_timeout_base_ms // LATE_DIVISOR
+        if now.mono_ms < late_ms:
+            state.clock.recheck_ms = late_ms
+            return
+        record.late_lanes.update(lane for lane, _ in result.missing_batches)
+
+    def abandon_view(self, record: ViewRecord, now: Instant) -> None:
+        """Vote to nullify the view, or resend the nullify or finalize vote that was already cast (V11)."""
+        state = self._state
+        state.clock.start_retry(now.mono_ms)
+        if rules.may_nullify(record, state.view, state.finality.view, state.signer.min_view):
+            self._view_change.cast_vote(record, VoteKind.NULLIFY, ZERO_DIGEST, now)
+        else:
+            self._resend_vote(record)
+
+    def _resend_vote(self, record: ViewRecord) -> None:
+        """Broadcast the view's logged finalize or nullify vote again (V11, T4)."""
+        state = self._state
+        for kind in (VoteKind.FINALIZE, VoteKind.NULLIFY):
+            if RecordKind(kind) in record.signed:
+                vote = state.signer.sign_vote(record.view, kind, record.signed[RecordKind(kind)])
+                entry = state.entry_certificate if kind is VoteKind.NULLIFY else None
+                state.effects.append(Broadcast(attach_entry_certificate(vote, entry, is_resend=True)))
+                return
+
+    def follow_leader_nullify(self, now: Instant) -> None:
+        """Abandon the view immediately if its leader has voted to nullify it (V11)."""
+        state, record, leader = self._state, self._state.record, self._state.leader
+        is_abandoned = not state.signer.can_sign or state.clock.retry_ms is not None
+        if is_abandoned or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
+            return
+        if record.verify_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST, state.chain_id, state.committee, state.verifier):
+            self.abandon_view(record, now)
+        else:
+            state.effects.append(BanPeer(leader, f"invalid signature on a nullify vote for view {state.view}"))

@@ -1,0 +1,224 @@
+"""The safety rules of consensus, as functions without side effects.
+
+The `may_*` functions stop this validator from signing conflicting messages. All of them forbid signing below
+`highest_logged_view`, the view reached before a restart (R1). The `check_*` functions validate a proposal and return
+`Accept`, `Wait` or `Reject`.
+
+A block's cut holds one tip (batch position and digest) for each validator's lane of batches. A weak quorum has enough
+voting power to include a correct validator.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from sequencer.ordering.consensus.availability import Availability
+from sequencer.ordering.consensus.view_record import ViewRecord
+from sequencer.protocol.chain.block import FLAG_OPTIMISTIC, BlockHeader, Proposal, compute_flags
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Cut, Digest, Instant, LaneLimits, Tip, ValidatorIndex, View
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Accept:
+    """The proposal satisfies the rule."""
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """The proposal may become acceptable and must be checked again on later events."""
+
+    missing: str
+    recheck_ms: int | None = None
+    """The monotonic time at which the result changes even without new input."""
+    missing_batches: tuple[tuple[ValidatorIndex, Tip], ...] = ()
+    """Each unavailable lane, with its tip in the parent block (V6)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reject:
+    """The proposal permanently violates the rule with this id, so the view should be nullified."""
+
+    rule: str
+
+
+RuleResult = Accept | Wait | Reject
+
+
+def verify_proposal(proposal: Proposal, chain_id: Digest, committee: Committee, verifier: Verifier) -> None:
+    """Check that the cut has one tip per lane and that the view's leader signed the proposal (V2).
+
+    Raises:
+        PeerError: Either check fails.
+    """
+    header = proposal.header
+    if len(header.cut) != committee.size:
+        raise PeerError(f"proposal for view {header.view} has {len(header.cut)} cut entries, expected {committee.size}")
+    message = compute_signing_bytes(chain_id, header.epoch, SignatureKind.PROPOSAL, header.view, header.digest)
+    leader = committee.validators[committee.get_leader(header.view)]
+    # mutant: non_leader_proposal.2
+    if not verifier(leader.public_key, message, proposal.signature):
+        raise PeerError(f"proposal for view {header.view} has an invalid signature")
+
+
+def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
+    """Allow one proposal per view, and none after a nullify vote (P1)."""
+    # mutant: second_proposal
+    return (
+        record.proposal is None
+        and record.view >= highest_logged_view
+        and RecordKind.PROPOSAL not in record.signed
+        and RecordKind.NULLIFY not in record.signed
+    )
+
+
+def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
+    """Allow one notarize vote, only in the current view and never after a nullify vote (V1)."""
+    # mutant: notarize_twice, notarize_after_nullify
+    return (
+        record.view == current_view
+        and record.view > finalized_view
+        and record.view >= highest_logged_view
+        and RecordKind.NOTARIZE not in record.signed
+        and RecordKind.NULLIFY not in record.signed
+    )
+
+
+def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
+    """Allow one nullify vote, only in the current view and never after a finalize vote (V11)."""
+    # mutant: nullify_after_finalize.1
+    return (
+        record.view == current_view
+        and record.view > finalized_view
+        and record.view >= highest_logged_view
+        and RecordKind.FINALIZE not in record.signed
+        and RecordKind.NULLIFY not in record.signed
+    )
+
+
+def may_finalize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
+    """Allow one finalize vote, unless the validator has left the view, voted to nullify it or seen it nullified.
+
+    Call this only at the moment when the view's notarization is first obtained (V12).
+    """
+    # mutant: finalize_after_nullify, finalize_rederived.1, finalize_rederived.2
+    return (
+        current_view <= record.view
+        and record.view > finalized_view
+        and record.view >= highest_logged_view
+        and RecordKind.NULLIFY not in record.signed
+        and RecordKind.FINALIZE not in record.signed
+        and VoteKind.NULLIFY not in record.certificates
+    )
+
+
+def check_parent_certified(
+    header: BlockHeader,
+    finalized_view: View,
+    finalized_digest: Digest,
+    get_record: Callable[[View], ViewRecord | None],
+) -> RuleResult:
+    """Require a notarized or finalized parent, a nullification of each skipped view (V3), no reserved flag (V9)."""
+    # mutant: unknown_flags
+    if header.flags & FLAG_OPTIMISTIC:
+        return Reject("V9")
+    if not finalized_view <= header.parent_view < header.view:
+        return Reject("V3")
+    if header.parent_view == finalized_view:
+        if header.parent_digest != finalized_digest:
+            return Reject("V3")
+    else:
+        record = get_record(header.parent_view)
+        notarization = record.get_certificate(VoteKind.NOTARIZE) if record else None
+        if notarization is None or notarization.digest != header.parent_digest:
+            return Wait("notarization of the parent")
+    for skipped in range(header.parent_view + 1, header.view):
+        record = get_record(skipped)
+        # mutant: skipped_nullification
+        if record is None or record.get_certificate(VoteKind.NULLIFY) is None:
+            return Wait(f"nullification of view {skipped}")
+    return Accept()
+
+
+def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: int) -> RuleResult:
+    """Require the flag of a closing block or of its descendants, which must not add batches (E3, E4)."""
+    # mutant: closing_flag_unchecked
+    if header.flags & ~FLAG_OPTIMISTIC != compute_flags(parent, header.time_ms, closing_time_ms):
+        return Reject("E3")
+    # mutant: suffix_batches_accepted
+    return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()
+
+
+def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
+    """Reject a cut that moves a lane back, changes a digest in place, or advances a lane too far (V5)."""
+    if len(cut) != len(parent):
+        return Reject("V2")
+    for tip, before in zip(cut, parent, strict=True):
+        # mutant: lane_advance_unbounded.2
+        if not before.position <= tip.position <= before.position + max_advance:
+            return Reject("V5")
+        if tip.position == before.position and tip.digest != before.digest:
+            return Reject("V5")
+    return Accept()
+
+
+def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
+    """Reject a cut that advances a lane beyond its spam limit. One batch is always allowed (L9)."""
+    steps = [tip.position - before.position for tip, before in zip(cut, parent, strict=True)]
+    if max(steps) <= 1:
+        return Accept()
+    if limits.voting is None:
+        return Wait("execution of the spam window")
+    is_within = all(step <= limit for step, limit in zip(steps, limits.voting, strict=True))
+    return Accept() if is_within else Reject("L9")
+
+
+def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Instant) -> RuleResult:
+    """Require a timestamp after the parent's, and wait while it is more than `drift_ms` in the future (V7)."""
+    if header.time_ms <= parent.time_ms:
+        return Reject("V7")
+    if header.time_ms == parent.time_ms + 1:
+        return Accept()  # This keeps the chain live if all clocks are set back.
+    early_ms = header.time_ms - (now.wall_ms + drift_ms)
+    # mutant: early_block_accepted
+    if early_ms > 0:
+        return Wait("timestamp", now.mono_ms + early_ms)
+    return Accept()
+
+
+def check_availability(cut: Cut, parent: Cut, availability: Availability) -> RuleResult:
+    """Wait until this node or a weak quorum of peers holds the new batches of every lane (V6)."""
+    missing = tuple(
+        (lane, before)
+        for lane, (tip, before) in enumerate(zip(cut, parent, strict=True))
+        if tip.position > before.position and not availability.is_available(lane, tip, before)
+    )
+    # mutant: availability_unchecked
+    return Wait("batches", missing_batches=missing) if missing else Accept()
+
+
+def check_against_parent(
+    header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
+) -> RuleResult:
+    """Apply the rules that need the parent's header and return the first result that is not `Accept` (V4-V7, L9)."""
+    # mutant: height_skipped.1
+    if header.height != parent.height + 1:
+        return Reject("V4")
+    results = _apply_in_order(header, parent, parameters, availability, now)
+    return next((result for result in results if not isinstance(result, Accept)), Accept())
+
+
+def _apply_in_order(
+    header: BlockHeader, parent: BlockHeader, parameters: Parameters, availability: Availability, now: Instant
+) -> Iterator[RuleResult]:
+    yield check_cut(header.cut, parent.cut, parameters.max_lane_advance)
+    yield check_lane_limits(header.cut, parent.cut, availability.get_lane_limits(parent.height))
+    yield check_time(header, parent, parameters.max_clock_drift_ms, now)
+    yield check_availability(header.cut, parent.cut, availability)

@@ -1,0 +1,76 @@
+"""Detection of lane owners that sign conflicting or invalid batches (X5, X7).
+
+The lanes record every verified batch here. The first signed header at each position is retained even after the batch is
+pruned. Findings are queued for the evidence pool, which verifies them.
+
+A lane is one validator's hash chain of batches. It forks if its owner signs two batches for one position.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+
+from sequencer.protocol.chain.batch import Batch, compute_payload_hash
+from sequencer.protocol.chain.evidence import (
+    Equivocation,
+    InvalidBatch,
+    SignedDigest,
+    find_equivocation,
+    make_signed_batch_digest,
+)
+from sequencer.protocol.host.effects import OutputQueue
+from sequencer.protocol.primitives import Digest, Position, ValidatorIndex
+
+MAX_TRACKED_POSITIONS = 256
+"""Limit per lane. The oldest position is evicted first."""
+
+
+class ForkDetector:
+    """The first signed header seen at each recent position of each lane."""
+
+    def __init__(self, lanes: int) -> None:
+        self._signed: list[OrderedDict[Position, SignedDigest]] = [OrderedDict() for _ in range(lanes)]
+        self.evidence: OutputQueue[Equivocation | InvalidBatch | SignedDigest] = OutputQueue()
+
+    @property
+    def largest_size(self) -> int:
+        """The largest number of positions tracked for any lane."""
+        return max(map(len, self._signed))
+
+    def record(self, batch: Batch) -> None:
+        """Record a batch with a verified signature, and report it if its position already has another digest (X5)."""
+        header, signed = batch.header, self._signed[batch.header.lane]
+        first = signed.get(header.position)
+        if first is None:
+            signed[header.position] = make_signed_batch_digest(header, batch.signature)
+            if len(signed) > MAX_TRACKED_POSITIONS:
+                signed.popitem(last=False)
+        elif first.digest != batch.digest:
+            found = find_equivocation(first, make_signed_batch_digest(header, batch.signature))
+            self.evidence.extend([found] if found is not None else [])
+
+    def report_invalid(self, batch: Batch, max_bytes: int) -> None:
+        """Report a batch that exceeds `max_bytes` or contradicts its header. Its signature is unverified (X7).
+
+        A payload with the wrong hash proves nothing, because the owner did not sign it.
+        """
+        if batch.header.payload_bytes > max_bytes:
+            self.evidence.append(InvalidBatch(batch.header, batch.signature, b""))
+        elif compute_payload_hash(batch.payload) == batch.header.payload_hash:
+            self.evidence.append(InvalidBatch(batch.header, batch.signature, batch.payload))
+
+    def inspect_have(self, lane: ValidatorIndex, position: Position, digest: Digest) -> None:
+        """Report the local header if a peer announces another digest. That peer can then prove the fork (X5)."""
+        first = self._signed[lane].get(position)
+        if first is not None and first.digest != digest:
+            self.evidence.append(first)
+
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the header recorded at the lane and position of `signed`, if any."""
+        first = self._signed[signed.signer].get(signed.number) if signed.signer < len(self._signed) else None
+        return [] if first is None else [first]
+
+    @property
+    def has_evidence(self) -> bool:
+        """Whether any findings are queued."""
+        return bool(self.evidence)

@@ -1,0 +1,455 @@
+"""The entry point of batch dissemination (L1-L9).
+
+A lane is one validator's hash chain of batches. A tip identifies one batch, a cut holds one tip per lane, and a lane's
+floor is its finalized tip. Validators announce their batches in HAVE messages, and a tip is supported once a quorum has
+announced it.
+
+The replica passes batches, HAVEs and timer events to `Lanes` and performs the resulting effects in order, so that a
+batch is durable before it is sent or announced. Handlers raise `PeerError` for an invalid message.
+
+The window limits how far a lane may grow above its finalized position. A weak quorum has enough voting power to include
+a correct validator. HELLO is the first message on a connection. An observer is a validator that lost its log of signed
+votes and no longer signs.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+
+from sequencer.ordering.lanes.batch_fetcher import MAX_BATCH_FETCHES, MAX_REQUESTS_PER_PEER, BatchFetcher
+from sequencer.ordering.lanes.fork_detector import MAX_TRACKED_POSITIONS
+from sequencer.ordering.lanes.have_tracker import MAX_HAVES_PER_PEER
+from sequencer.ordering.lanes.lane import MAX_FORK_BATCHES, MAX_REORDER_BATCHES
+from sequencer.ordering.lanes.own_lane import ITEM_OVERHEAD_BYTES, MAX_WAITING_BYTES, OwnLane
+from sequencer.ordering.lanes.receiver import BatchReceiver
+from sequencer.ordering.lanes.reputation import LaneReputation
+from sequencer.ordering.lanes.spam import ItemClass, SpamWindow, make_spam_window
+from sequencer.ordering.lanes.state import LaneCounters, LanesState
+from sequencer.ordering.lanes.tips import TipSelector
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.signatures import Signer, Verifier
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import Broadcast, PersistVote, Send
+from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, HaveEntry
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
+from sequencer.protocol.primitives import (
+    Cut,
+    Digest,
+    Height,
+    Instant,
+    LaneLimits,
+    Position,
+    SupportedPosition,
+    TableBounds,
+    Tip,
+    ValidatorIndex,
+    get_earliest,
+)
+
+MAX_TIP_AGE_TIMERS = 1_024
+"""Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
+HAVE_LINGER_DIVISOR = 16
+"""A HAVE waits `have_interval_ms` divided by this value for a vote, whose disk sync and packet it can share (L4)."""
+FLOOR_REPORTS_PER_WINDOW = 4
+"""A finalized position causes a HAVE of its own once it has moved by the window divided by this value (L4)."""
+
+
+class Lanes:
+    """One node's copy of all lanes. Implements `Availability` for consensus and `BatchSource` for delivery."""
+
+    def __init__(
+        self,
+        chain_id: Digest,
+        committee: Committee,
+        parameters: Parameters,
+        own_index: ValidatorIndex | None,
+        signer: Signer | None,
+        verifier: Verifier,
+        cut: Cut,
+        own_top: Tip | None,
+        is_optimistic: bool = True,
+        has_vote_log: bool = True,
+        spam: SpamWindow | None = None,
+    ) -> None:
+        """Start from the finalized `cut`.
+
+        The node creates batches only if it has a `signer`, continuing after `own_top`, its last logged batch.
+        `is_optimistic` lets it propose tips before they are supported (P2). `has_vote_log` is False on observers.
+        """
+        self._parameters = parameters
+        self._epoch = committee.epoch
+        self._own_index = own_index
+        self._state = LanesState(committee, cut, has_vote_log and own_index is not None)
+        self._fetcher = BatchFetcher(parameters.fetch_retry_ms, committee.epoch)
+        self._reputation = LaneReputation(committee)
+        self._spam = spam or make_spam_window(0, parameters, committee.size)
+        self._tips = TipSelector(self._state, self._reputation, parameters, own_index, is_optimistic)
+        self._receiver = BatchReceiver(
+            chain_id, committee, parameters, verifier, self._state, self._reputation, self._fetcher
+        )
+        self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
+        """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
+        self.output = self._state.output
+        self._have_allowed_ms = 0
+        self._have_pending_since_ms: int | None = None
+        self._reported_floors = self._state.get_floors()
+        self._push_positions: dict[ValidatorIndex, Position] = {}
+        """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
+        self.own: OwnLane | None = None
+        """This validator's lane. None on non-signing nodes, with `--disable-lane`, and after a safety violation."""
+        if own_index is not None and signer is not None:
+            top = own_top or cut[own_index]
+            self.own = OwnLane(chain_id, committee.epoch, own_index, signer, parameters, top)
+
+    # Queries
+
+    @property
+    def counters(self) -> LaneCounters:
+        """Diagnostic counters."""
+        return self._state.counters
+
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the header recorded at the lane and position of `signed`, if any."""
+        return self._state.fork_detector.find_conflicts(signed)
+
+    def list_unfinalized(self, index: ValidatorIndex) -> list[Batch]:
+        """Return a lane's batches above its finalized position, oldest first."""
+        lane = self._state.lanes[index]
+        return lane.get_chain(lane.top, lane.floor.position) or []
+
+    # Availability
+
+    def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
+        """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
+        return self._tips.is_available(lane, tip, floor)
+
+    def has_supported_tips_above(self, parent: Cut) -> bool:
+        """Return whether any lane has a supported tip above the parent's cut (L5)."""
+        return self._tips.has_supported_tips_above(parent)
+
+    def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
+        """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
+        return self._tips.get_supported_tips()
+
+    def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool, now_ms: int) -> Cut:
+        """Return the highest cut that this validator may propose on `parent` (P2)."""
+        return self._tips.get_proposable_cut(parent, limits, is_stable, now_ms)
+
+    def has_weakly_held_batches_above(self, parent: Cut) -> bool:
+        """Return whether a weak quorum, counting this validator, holds batches above the parent's cut (P4)."""
+        return self._tips.has_weakly_held_batches_above(parent)
+
+    def get_lane_limits(self, parent: Height) -> LaneLimits:
+        """Return how many batches per lane a child of the block at height `parent` may add (L9)."""
+        return self._spam.get_limits(parent)
+
+    def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
+        """Fetch (floor, tip] for a vote, after a delay if the push may still arrive (L6).
+
+        Forked lanes are skipped. Their owner could fill the disk with batches that are never finalized, and correct
+        leaders no longer advance them (L8).
+        """
+        if self._reputation.is_frozen(lane):
+            return
+        if self._state.lanes[lane].find_missing(tip, floor.position) is not None:
+            self._fetcher.request(lane, tip, floor.position, sources, now_ms + self._get_fetch_delay(lane, tip))
+
+    def on_view_entered(self) -> None:
+        """Allow fetches for earlier views to be evicted (L6)."""
+        self._fetcher.on_view_entered()
+
+    def report_late(self, lane: ValidatorIndex) -> None:
+        """Penalize a lane that delayed this validator's vote, and report it in the next HAVE (L8)."""
+        self._reputation.on_late(lane)
+        self._state.late[lane] = None
+
+    # Delivery
+
+    def get_chain(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> list[Batch] | None:
+        """Return the batches (floor, tip] in position order, or None if one is missing (O1, O2)."""
+        return self._state.lanes[lane].get_chain(tip, floor)
+
+    def fetch_for_delivery(
+        self, lane: ValidatorIndex, tip: Tip, floor: Position, sources: Sequence[ValidatorIndex], due_ms: int
+    ) -> None:
+        """Fetch a finalized block's batches, preferring the peers that announced them (L6, O1)."""
+        holders = self._state.haves[lane].holders
+        ordered_sources = sorted(sources, key=lambda peer: peer not in holders)
+        self._fetcher.request(
+            lane, tip, floor, ordered_sources, due_ms + self._get_fetch_delay(lane, tip), is_delivery=True
+        )
+
+    def on_finalized(self, cut: Cut, now: Instant) -> None:
+        """Advance the floors to a finalized cut (L3)."""
+        self._reputation.on_block()
+        for index, tip in enumerate(cut):
+            lane = self._state.lanes[index]
+            if tip.position > lane.floor.position:
+                if self.own is not None and index == self._own_index:
+                    self.own.on_finalized(lane.floor.position, tip.position)
+                lane.advance_floor(tip)
+                self._state.haves[index].prune(tip.position)
+                self.output.availability_changed = True
+                self._state.extend(index, now.mono_ms)
+                unreported = tip.position - self._reported_floors[index]
+                if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
+                    self._state.dirty[index] = None  # The owner needs the new floor to keep pushing (L2).
+
+    def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
+        """Update spam throttling with the lane and class of each item in the next executed block (L9)."""
+        self._spam.on_executed(items)
+        limits = self._spam.get_limits(self._spam.executed).voting
+        if self.own is not None and self._own_index is not None and limits is not None:
+            self.own.max_advance = limits[self._own_index]
+
+    def on_delivered(self, cut: Cut) -> list[Digest]:
+        """Release the batches up to an executed and stored cut. Return their digests, including forks (L7)."""
+        return [digest for index, tip in enumerate(cut) for digest in self._state.lanes[index].release(tip.position)]
+
+    # Events
+
+    def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord] = ()) -> None:
+        """Load persisted batches at startup and schedule a HAVE for them (L4, R1)."""
+        stored = self._state.restore(batches, log)
+        if self.own is not None and self._own_index is not None:
+            # A crash can persist a batch without its log record, so log it before it is pushed (L1, D1).
+            for batch in stored.get(self._own_index, ()):
+                self._state.lanes[self._own_index].count_pushed(batch)
+                self._log(batch)
+
+    def stop(self) -> None:
+        """Stop creating batches permanently. Other lanes are still received and served (C2)."""
+        self.own = None
+
+    def freeze(self, lane: ValidatorIndex) -> None:
+        """Stop proposing a lane whose owner signed two batches for one position (X5, L8)."""
+        self._reputation.freeze(lane)
+        self.output.availability_changed = True
+
+    def get_bounds(self, now_ms: int, views_open: int = 0) -> TableBounds:
+        """Return the size and bound of every table. For per-lane and per-peer tables, the largest is reported (I11).
+
+        `views_open` is the number of unfinalized views, whose blocks may name batches beyond the lane window.
+        """
+        bounds = _compute_bounds(self._state, self._fetcher, self.own, self._parameters, now_ms, views_open)
+        return {**bounds, "spam_window_blocks": (self._spam.size, self._spam.max_size)}
+
+    @property
+    def bound_counters(self) -> dict[str, int]:
+        """How often each limit was reached, by counter name."""
+        return {
+            "batch_fetches_rejected": self._fetcher.rejected,
+            "batch_fetches_postponed": self._fetcher.postponed,
+            "batches_over_budget": self.counters.batches_over_budget,
+            "forks_evicted": sum(lane.forks_evicted for lane in self._state.lanes),
+            "lane_penalties": self._reputation.penalties,
+        }
+
+    def add_item(self, item_id: Digest, item: bytes, now: Instant) -> bool:
+        """Queue an item for this validator's next batch. Return False if it has no lane or the queue is full."""
+        if self.own is None or not self.own.has_capacity:
+            return False
+        self.own.add(item_id, item, now.mono_ms)
+        return True
+
+    def add_certificate(self, item_id: Digest, item: bytes, now: Instant) -> bool:
+        """Like `add_item`, but ahead of client items if possible, because pending bundles wait for this one (A14)."""
+        is_urgent = self.own is not None and self.own.add_urgent(item_id, item, now.mono_ms)
+        return is_urgent or self.add_item(item_id, item, now)
+
+    def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
+        """Validate and store a batch pushed by its owner (L3)."""
+        self._receiver.on_batch(peer, batch, now)
+        self._push_positions[peer] = batch.header.position
+        if self._parameters.tip_age_ms:
+            self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
+
+    def on_batches(self, response: Batches, now: Instant) -> None:
+        """Validate and store the response to a fetch (L6)."""
+        self._receiver.on_batches(response, now)
+
+    def add_verified(self, batches: Iterable[Batch], now: Instant) -> None:
+        """Store batches that the caller has already authenticated (L6, L4)."""
+        self._receiver.add_verified(batches, now)
+
+    def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
+        """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
+        return self._receiver.on_get_batches(peer, request)
+
+    def on_have(self, peer: ValidatorIndex, have: Have) -> bool:
+        """Record a peer's HAVE and push the batches that it now accepts (L4, L2b).
+
+        Return whether this may have produced output.
+        """
+        self._verify_have(have)
+        for late in have.late:
+            self._reputation.on_complaint(peer, late)
+        own_held = 0
+        for entry in have.entries:
+            if entry.position > self._state.lanes[entry.lane].floor.position:
+                # mutant: fetch_on_have
+                tip = Tip(entry.position, entry.digest)
+                self.output.availability_changed |= self._state.haves[entry.lane].record(peer, tip)
+                self._state.fork_detector.inspect_have(entry.lane, entry.position, entry.digest)
+            if entry.lane == self._own_index:
+                own_held = entry.position
+        if self.own is not None and self._own_index is not None:
+            self.own.on_have(peer, have.delivered[self._own_index], own_held)
+        self._push()
+        return self.output.availability_changed or bool(self._state.effects) or self._state.fork_detector.has_evidence
+
+    def announce(self) -> None:
+        """Schedule a HAVE for all lanes, after a snapshot has moved their floors (L2b, R2)."""
+        self._state.dirty.update(dict.fromkeys(range(len(self._state.lanes))))
+
+    def on_hello(self, peer: ValidatorIndex, have: Have) -> None:
+        """Record the HAVE of a newly connected peer and push the batches that it lacks (F5, L2b)."""
+        self._verify_have(have)
+        self._push_positions.setdefault(peer, have.delivered[peer])  # An owner does not push finalized batches.
+        if self.own is not None and self._own_index is not None:
+            delivered = have.delivered[self._own_index]
+            held = max((entry.position for entry in have.entries if entry.lane == self._own_index), default=0)
+            self.own.on_connected(peer, delivered, min(held, self.own.top.position))
+        self.on_have(peer, have)
+
+    def on_disconnected(self, peer: ValidatorIndex) -> None:
+        """Stop pushing to the peer until its next HELLO."""
+        self._push_positions.pop(peer, None)
+        if self.own is not None:
+            self.own.on_disconnected(peer)
+
+    def on_timer(self, now: Instant) -> None:
+        """Create and push batches, retry fetches and send a HAVE, as far as each is due (L1, L2b, L4, L6)."""
+        self._flush(now)
+        self._push()
+        self._state.effects.extend(self._fetcher.poll(self._find_missing, now.mono_ms))
+        while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
+            self._tip_age_timers_ms.popleft()
+            self.output.availability_changed = True
+        if self._have_pending_since_ms is None and (self._state.dirty or self._state.late):
+            self._have_pending_since_ms = now.mono_ms
+        have_ms = self._compute_have_time()
+        if have_ms is not None and now.mono_ms >= have_ms:
+            self.flush_have(now)
+
+    def flush_have(self, now: Instant) -> None:
+        """Broadcast a HAVE for the lanes that have changed. The replica also calls this when it sends a vote (L4)."""
+        if self._compute_have_time() is None:
+            return
+        entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
+        late = tuple(sorted(self._state.late))
+        self._state.dirty, self._state.late = {}, {}
+        self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
+        self._reported_floors = self._state.get_floors()
+        # mutant: have_before_persist.1
+        self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late, self._epoch)))
+
+    def make_full_have(self) -> Have:
+        """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
+        entries = tuple(self._make_entry(index) for index, lane in enumerate(self._state.lanes) if lane.chain)
+        return Have(entries if self._own_index is not None else (), self._state.get_floors(), (), self._epoch)
+
+    def get_timer(self) -> int | None:
+        """Return the monotonic time in ms at which to call `on_timer`, or None."""
+        age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
+        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), self._get_flush_time(), age_ms)
+
+    # Internals
+
+    def _get_fetch_delay(self, lane: ValidatorIndex, tip: Tip) -> int:
+        """Return how many ms to wait for a push. It can arrive only if its connected owner pushed no later one (L6)."""
+        may_arrive = tip.position > self._push_positions.get(lane, tip.position)
+        return self._parameters.view_timeout_base_ms // 2 if may_arrive else 0
+
+    def _verify_have(self, have: Have) -> None:
+        if len(have.delivered) != len(self._state.lanes):
+            raise PeerError(
+                f"HAVE reports {len(have.delivered)} lanes, expected {len(self._state.lanes)}", check="have.delivered"
+            )
+        if any(lane >= len(self._state.lanes) for lane in (*(entry.lane for entry in have.entries), *have.late)):
+            raise PeerError("HAVE names a lane that does not exist", check="have.lane")
+
+    def _log(self, batch: Batch) -> None:
+        record = VoteRecord(RecordKind.OWN_BATCH, batch.header.epoch, batch.header.position, batch.digest)
+        self._state.effects.append(PersistVote(record))
+
+    def _flush(self, now: Instant) -> None:
+        """Build and persist every batch of this validator's lane that is due and fits the window (L1)."""
+        if self.own is None or self._own_index is None:
+            return
+        while (flush_ms := self._get_flush_time()) is not None and now.mono_ms >= flush_ms:
+            batch, item_ids = self.own.build(now.mono_ms)
+            self._state.lanes[self._own_index].count_pushed(batch)
+            self._state.store(batch)
+            self._log(batch)
+            self._state.extend(self._own_index, now.mono_ms)
+            self.output.batched_items.extend(item_ids)
+
+    def _get_flush_time(self) -> int | None:
+        """Return when the next batch is due. Half of the memory budget is left for peers that execute later (L2)."""
+        if self.own is None or self._own_index is None:
+            return None
+        lane = self._state.lanes[self._own_index]
+        has_budget = lane.pushed_bytes < self._state.max_memory_bytes // 2
+        return self.own.get_flush_time(lane.floor.position) if has_budget else None
+
+    def _push(self) -> None:
+        if self.own is None or self._own_index is None:
+            return
+        lane = self._state.lanes[self._own_index]
+        for peer, position in self.own.poll_pushes():
+            batch = lane.get_batch(lane.chain[position]) if position in lane.chain else None
+            if batch is not None:
+                self.counters.batches_pushed += 1
+                self._state.effects.append(Send(peer, batch))
+
+    def _find_missing(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> Tip | None:
+        return self._state.lanes[lane].find_missing(tip, floor)
+
+    def _make_entry(self, index: ValidatorIndex) -> HaveEntry:
+        top = self._state.lanes[index].top
+        return HaveEntry(index, top.position, top.digest)
+
+    def _compute_have_time(self) -> int | None:
+        """Return when the next HAVE is due, or None if nothing has changed."""
+        if self._own_index is None or not (self._state.dirty or self._state.late):
+            return None
+        # mutant: have_before_persist.2
+        linger_ms = self._parameters.have_interval_ms // HAVE_LINGER_DIVISOR
+        return max(self._have_allowed_ms, (self._have_pending_since_ms or 0) + linger_ms)
+
+
+def _compute_bounds(
+    state: LanesState, fetcher: BatchFetcher, own: OwnLane | None, parameters: Parameters, now_ms: int, views_open: int
+) -> TableBounds:
+    sizes = [lane.sizes for lane in state.lanes]
+    max_waiting = MAX_WAITING_BYTES + MAX_ITEM_BYTES + ITEM_OVERHEAD_BYTES + parameters.max_batch_bytes // 2
+    max_pushed = parameters.lane_window + parameters.lane_window_slack
+    return {
+        "lane_chain": _find_fullest_chain(state, max(max_pushed, parameters.max_lane_advance * views_open)),
+        "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
+        "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
+        "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
+        "lane_retained_bytes": (max(retained for _, retained in sizes), state.lanes[0].max_retained_bytes),
+        "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
+        "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
+        "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),
+        "batch_requests_per_peer": (max(fetcher.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
+        "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, max_waiting),
+        "own_lane_receivers": (own.receivers if own is not None else 0, len(state.lanes) - 1),
+    }
+
+
+def _find_fullest_chain(state: LanesState, max_received: int) -> tuple[int, int]:
+    """Return the length and bound of the chain that is closest to its bound.
+
+    A node that lost blocks in a crash restarts with a lower floor, so a restored chain can exceed the window (L4, R1).
+    """
+    chains = [
+        (len(lane.chain), max(max_received, lane.restored_position - lane.floor.position)) for lane in state.lanes
+    ]
+    return max(chains, key=lambda chain: chain[0] - chain[1])

@@ -1,0 +1,227 @@
+"""Batch creation and pushing for the lane that this validator owns (L1, L2, L2b).
+
+`OwnLane` packs queued items into a hash chain of signed batches. It treats each peer's HAVE messages as cumulative
+acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
+A connection is reliable while it is open, so each batch is pushed once per connection.
+
+An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A HAVE announces the batches that its
+sender holds. HELLO is the first message on a connection. The floor is the lane's finalized position.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, encode_payload
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.parameters import MAX_BATCH_ITEMS, Parameters
+from sequencer.protocol.primitives import Digest, Epoch, Position, Tip, ValidatorIndex
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+
+MAX_WAITING_BYTES = 4 << 20
+"""Limit on the items queued for batching. Further items stay in the mempool."""
+CONGESTED_BATCHES = 3
+"""A lane is congested if a block orders one of its batches and leaves at least this many."""
+ITEM_OVERHEAD_BYTES = 5
+"""The largest msgpack framing overhead per item."""
+
+
+@dataclass(slots=True)
+class _PeerProgress:
+    """One connected peer's progress on this lane."""
+
+    delivered: Position = 0
+    """The finalized position that the peer reported. Its window starts there (L3)."""
+    pushed: Position = 0
+    """The highest position that was sent on the current connection or that the peer has acknowledged."""
+
+
+class OwnLane:
+    """The queue of unbatched items and the push state of each peer."""
+
+    def __init__(
+        self,
+        chain_id: Digest,
+        epoch: Epoch,
+        index: ValidatorIndex,
+        signer: Signer,
+        parameters: Parameters,
+        top: Tip,
+    ) -> None:
+        self._chain_id = chain_id
+        self._epoch = epoch
+        self._index = index
+        self._signer = signer
+        self._parameters = parameters
+        self.top = top
+        """The newest signed batch (L1)."""
+        self.max_advance = parameters.max_lane_advance
+        """How many batches of this lane one block may currently order (L9)."""
+        self.is_paused = False
+        """Set while the validator cannot rule out that it has signed batches above `top` (D3)."""
+        self._waiting: list[tuple[Digest, bytes]] = []
+        self._waiting_bytes = 0
+        self._urgent = 0
+        """The number of urgent items at the front of `_waiting`."""
+        self._urgent_bytes = 0
+        self._waiting_since_ms: int | None = None
+        self.interval_ms = self._parameters.batch_interval_ms
+        """The minimum time between small batches. The replica raises it while execution is slow (L1)."""
+        self._is_congested = False
+        self._built_ms: int | None = None
+        self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
+        self._dirty: dict[ValidatorIndex, None] = {}
+        """Peers that may have become eligible for a push since the last poll."""
+
+    # Building
+
+    @property
+    def has_capacity(self) -> bool:
+        """Whether `add` accepts another item."""
+        return not self.is_paused and self._waiting_bytes < MAX_WAITING_BYTES
+
+    @property
+    def waiting_bytes(self) -> int:
+        """The size of the queued items, including framing."""
+        return self._waiting_bytes
+
+    @property
+    def receivers(self) -> int:
+        """The number of connected peers."""
+        return len(self._receivers)
+
+    def add(self, item_id: Digest, item: bytes, now_ms: int) -> None:
+        """Queue an item for the next batch.
+
+        Raises:
+            LocalError: The queue is full. Check `has_capacity` first.
+        """
+        if not self.has_capacity:
+            raise LocalError("the lane's item queue is full")
+        self._waiting.append((item_id, item))
+        self._waiting_bytes += len(item) + ITEM_OVERHEAD_BYTES
+        if self._waiting_since_ms is None:
+            self._waiting_since_ms = now_ms
+
+    def add_urgent(self, item_id: Digest, item: bytes, now_ms: int) -> bool:
+        """Queue an item ahead of all ordinary ones. Return False if urgent items would exceed half a batch."""
+        size = len(item) + ITEM_OVERHEAD_BYTES
+        if self.is_paused or self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
+            return False
+        self._waiting.insert(self._urgent, (item_id, item))
+        self._waiting_bytes += size
+        self._urgent += 1
+        self._urgent_bytes += size
+        if self._waiting_since_ms is None:
+            self._waiting_since_ms = now_ms
+        return True
+
+    def on_finalized(self, previous_floor: Position, floor: Position) -> None:
+        """Notice when leaders order only one batch per block, as they do for a while after a restart (L1, L9)."""
+        self._is_congested = floor == previous_floor + 1 and self.top.position - floor >= CONGESTED_BATCHES
+
+    def get_flush_time(self, floor: Position) -> int | None:
+        """Return when to build the next batch, or None if the queue is empty or the window above `floor` is full.
+
+        The interval counts from the previous batch, so a quiet lane sends at once and a busy one fills its batches. It
+        is multiplied by the number of blocks needed to order the backlog. Otherwise small batches would fill the
+        window, and every item would wait behind all of them (L1).
+        """
+        # mutant: lane_window_ignored.1
+        if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
+            return None
+        if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
+            return self._waiting_since_ms
+        if self.top.position == floor and self.interval_ms == self._parameters.batch_interval_ms:
+            return self._waiting_since_ms  # As in Nagle's algorithm, items wait only while a batch is in flight.
+        if self._is_congested:
+            return max(
+                self._waiting_since_ms,
+                self._built_ms + CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms),
+            )
+        blocks = -((floor - self.top.position) // self.max_advance)
+        return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
+
+    def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
+        """Sign the next batch and return it with its item ids. The caller must persist it before sending it (L1)."""
+        # mutant: accepted_item_lost.1
+        taken = self._pop_items()
+        payload = encode_payload([item for _, item in taken])
+        header = BatchHeader(
+            self._epoch,
+            self._index,
+            self.top.position + 1,
+            self.top.digest,
+            compute_payload_hash(payload),
+            len(payload),
+            len(taken),
+        )
+        signing_bytes = compute_signing_bytes(
+            self._chain_id, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
+        )
+        self.top = Tip(header.position, header.digest)
+        self._dirty = dict.fromkeys(self._receivers)
+        self._built_ms = now_ms
+        self._waiting_since_ms = now_ms if self._waiting else None
+        batch = Batch(header, self._signer.sign(signing_bytes), payload)
+        # mutant: accepted_item_lost.2
+        return batch, tuple(item_id for item_id, _ in taken)
+
+    def _pop_items(self) -> list[tuple[Digest, bytes]]:
+        taken: list[tuple[Digest, bytes]] = []
+        size = ITEM_OVERHEAD_BYTES
+        for item_id, item in self._waiting[:MAX_BATCH_ITEMS]:
+            size += len(item) + ITEM_OVERHEAD_BYTES
+            if taken and size > self._parameters.max_batch_bytes:
+                break
+            taken.append((item_id, item))
+        del self._waiting[: len(taken)]
+        self._urgent_bytes -= sum(len(item) + ITEM_OVERHEAD_BYTES for _, item in taken[: self._urgent])
+        self._urgent = max(0, self._urgent - len(taken))
+        self._waiting_bytes -= sum(len(item) + ITEM_OVERHEAD_BYTES for _, item in taken)
+        return taken
+
+    # Pushing
+
+    def on_connected(self, peer: ValidatorIndex, delivered: Position, held: Position) -> None:
+        """Start pushing to a peer from the position reported in its HELLO (L2b).
+
+        A repeated HELLO counts only as a HAVE, so that a peer cannot use it to get a whole window sent again.
+        """
+        if peer in self._receivers:
+            self.on_have(peer, delivered, held)
+            return
+        # mutant: no_repush
+        self._receivers[peer] = _PeerProgress(delivered, max(held, delivered))
+        self._dirty[peer] = None
+
+    def on_disconnected(self, peer: ValidatorIndex) -> None:
+        """Stop pushing to the peer."""
+        self._receivers.pop(peer, None)
+        self._dirty.pop(peer, None)
+
+    def on_have(self, peer: ValidatorIndex, delivered: Position, held: Position) -> None:
+        """Move the peer's window to its finalized position, and skip batches that it obtained elsewhere (L2, L3)."""
+        receiver = self._receivers.get(peer)
+        if receiver is None:
+            return
+        receiver.delivered = max(receiver.delivered, delivered)
+        receiver.pushed = max(receiver.pushed, min(max(delivered, held), self.top.position))
+        if receiver.pushed < self.top.position:
+            self._dirty[peer] = None
+
+    def poll_pushes(self) -> list[tuple[ValidatorIndex, Position]]:
+        """Return the (peer, position) pairs to send now, in order and within each peer's window (L2, L2b, L3)."""
+        if not self._dirty:
+            return []
+        pushes: list[tuple[ValidatorIndex, Position]] = []
+        for peer in sorted(self._dirty):
+            receiver = self._receivers[peer]
+            # mutant: lane_window_ignored.2
+            last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
+            # mutant: pushed_newest_first
+            pushes.extend((peer, position) for position in range(receiver.pushed + 1, last + 1))
+            receiver.pushed = max(receiver.pushed, last)
+        self._dirty.clear()
+        return pushes

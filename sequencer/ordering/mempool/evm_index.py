@@ -1,0 +1,38 @@
+"""The mempool's Ethereum transactions by hash, for clients that ask for one leg of a bundle or watch for new ones."""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import islice
+
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.primitives import Digest, RollupId
+
+MAX_RECENT_HASHES = 4_096
+
+
+class EvmIndex:
+    """Holds one entry per transaction in the mempool, and the hashes of the latest arrivals."""
+
+    def __init__(self) -> None:
+        self.bundles: dict[Digest, EvmBundle] = {}
+        """The bundle or plain transaction that contains each transaction hash."""
+        self.arrivals = 0
+        """The number of transactions added so far."""
+        self._recent: deque[tuple[RollupId, Digest]] = deque(maxlen=MAX_RECENT_HASHES)
+
+    def add(self, bundle: EvmBundle) -> None:
+        for rollup, transaction in zip(bundle.rollups, bundle.transactions, strict=True):
+            self.bundles[transaction.hash] = bundle
+            self._recent.append((rollup, transaction.hash))
+            self.arrivals += 1
+
+    def remove(self, bundle: EvmBundle) -> None:
+        for transaction in bundle.transactions:
+            if self.bundles.get(transaction.hash) is bundle:
+                del self.bundles[transaction.hash]
+
+    def list_arrivals(self, rollup: RollupId, seen: int) -> list[Digest]:
+        """Return a rollup's transactions among the latest arrivals after the first `seen`, oldest first."""
+        newest = islice(reversed(self._recent), self.arrivals - seen)
+        return [digest for owner, digest in newest if owner == rollup][::-1]

@@ -1,0 +1,687 @@
+"""Admission of client transactions, and their hand-over to this validator's lane (A5, A6, A18).
+
+A transaction is a signed bundle. Each payer has several channels, which are independent series of sequence numbers
+(nonces). The replica submits transactions here, and the mempool passes them to the lane for batching in sequence order.
+A transaction stays until its sequence number is consumed, or until it expires, is replaced or is evicted.
+
+Transactions that have all their predecessors form the backlog, which admission windows limit (O6). The others are
+parked. If the node has no lane or blocks leave its lane out, it gossips its backlog. Each receiving validator waits in
+proportion to its rank for a transaction's channel, so that usually only one includes it (O7).
+
+A lane is one validator's hash chain of batches.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, TypeAlias
+
+from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
+from sequencer.ordering.mempool.evm_index import EvmIndex
+from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
+from sequencer.ordering.mempool.ranking import compute_channel_rank
+from sequencer.ordering.mempool.replacement import check_replacement
+from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
+from sequencer.ordering.mempool.screening import ScreenedItems
+from sequencer.ordering.mempool.tables import (
+    MAX_DROPPED_TXS,
+    DroppedTx,
+    DroppedTxs,
+    DropReason,
+    EntryStage,
+    FeeReservations,
+    MempoolEntry,
+    TimerQueue,
+)
+from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from sequencer.protocol.host.effects import (
+    OutputQueue,
+    PublishItems,
+    RespondToSubmission,
+    SubmissionResult,
+    SubmissionStatus,
+)
+from sequencer.protocol.items.bundle import Bundle, BundleHeader
+from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK, get_declared_gas
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import (
+    Address,
+    ChannelKey,
+    Digest,
+    Height,
+    Instant,
+    Nonce,
+    TableBounds,
+    ValidatorIndex,
+    get_earliest,
+)
+
+LANE_RETRY_MS = 50
+"""How long to wait before retrying a full lane."""
+MIN_BLOCKS_LEFT_OUT = 4
+"""The number of consecutive blocks that must leave out this validator's backlog before it gossips."""
+MAX_BACKLOG_GOSSIP_DELAYS = 8
+"""Without a lane, a transaction leaves the backlog once blocks have omitted it for this many gossip delays."""
+INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
+"""The gossip window starts larger, because its senders have windows of their own and are slow to notice a loss."""
+MAX_FINALIZATION_TIMES = 1_024
+_OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
+_NO_CONSUMERS: Mapping[Nonce, Digest] = {}
+_NO_GAS: Mapping[Digest, int] = {}
+AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
+"""Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
+
+
+class AccountState(Protocol):
+    """The part of the latest executed state that admission reads."""
+
+    @property
+    def height(self) -> Height: ...
+
+    @property
+    def time_ms(self) -> int: ...
+
+    @property
+    def available_gas(self) -> int: ...
+
+    def get_sequence(self, payer: Address, channel: int) -> int: ...
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None: ...
+
+    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
+
+    def check_admission(
+        self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
+    ) -> Rejection | None: ...
+
+
+@dataclass(slots=True)
+class MempoolCounters:
+    """Diagnostic counters."""
+
+    admitted: int = 0
+    rejected: int = 0
+    expired: int = 0
+    """Transactions dropped because their validity window ended."""
+    evicted: int = 0
+    """Transactions dropped because of a limit, or because they became inadmissible."""
+    requeued: int = 0
+    """Transactions queued again because they were ordered before their predecessor."""
+    gossip_published: int = 0
+    gossip_received: int = 0
+    gossip_included: int = 0
+    """Gossiped transactions that this validator added to its lane."""
+
+
+@dataclass(frozen=True, slots=True)
+class MempoolOutput:
+    """The effects of the mempool that the replica has not consumed yet."""
+
+    responses: OutputQueue[RespondToSubmission]
+    gossip: OutputQueue[PublishItems]
+
+
+class Mempool:
+    """One node's pending transactions."""
+
+    def __init__(
+        self,
+        parameters: Parameters,
+        committee_size: int,
+        own_index: ValidatorIndex | None,
+        accounts: AccountState,
+        add_to_lane: AddToLane | None,
+        is_gossip_enabled: bool,
+    ) -> None:
+        """Create an empty mempool. `add_to_lane` is None on a node without a lane."""
+        self._parameters = parameters
+        self._committee_size = committee_size
+        self._own_index = own_index
+        self._accounts = accounts
+        self._add_to_lane = add_to_lane
+        self._is_gossip_enabled = is_gossip_enabled
+        self.client_window = AdmissionWindow()
+        self.gossip_window = AdmissionWindow(INITIAL_GOSSIP_LIMIT)
+        """Gossip has a separate window, so that neither source can shut out the other."""
+        self.by_bytes: dict[bytes, ClientItem] = {}
+        """The transactions by their encoding. Callers must not modify it."""
+        self.execution_delay_ms = 0
+        """A moving average of the time from a block's finalization to the end of its execution."""
+        self._finalized: deque[tuple[Height, int]] = deque(maxlen=MAX_FINALIZATION_TIMES)
+        """The height and local finalization time of each unexecuted block."""
+        self._blocks_left_out = 0
+        self._left_out_since_ms = 0
+        self._executed_ms = 0
+        """When the latest block was executed."""
+        self._lane_retry_ms = 0
+        """The time until which the lane is assumed to be full."""
+        self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
+        """Channels waiting for lane capacity, in service order."""
+        self._certified_height = 0
+        self._queues = TransactionQueues()
+        self._entries, self._channels = self._queues.entries, self._queues.channels
+        self._reservations = FeeReservations(parameters)
+        self._by_time = TimerQueue()
+        self._by_height = TimerQueue()
+        self._by_timestamp = TimerQueue()
+        self._pacer = GasPacer(committee_size)
+        self._decryption_pacer = DecryptionPacer(committee_size)
+        self._responses = PendingResponses()
+        self.dropped = DroppedTxs()
+        self.evm_index = EvmIndex()
+        self.output = MempoolOutput(self._responses.ready, OutputQueue())
+        self.counters = MempoolCounters()
+
+    def contains(self, bundle_id: Digest) -> bool:
+        """Return whether the transaction is in the mempool."""
+        return bundle_id in self._entries
+
+    def get(self, bundle_id: Digest) -> ClientItem | None:
+        """Return the transaction, or None if it is not in the mempool."""
+        entry = self._entries.get(bundle_id)
+        return None if entry is None else entry.signed
+
+    def get_pending_sequence(self, payer: Address, channel: int) -> int:
+        """Return the channel's lowest sequence number that is neither executed nor in the mempool."""
+        queue = self._channels.get((payer, channel))
+        return self._accounts.get_sequence(payer, channel) if queue is None else queue.first_missing
+
+    @property
+    def size(self) -> int:
+        """The number of transactions."""
+        return len(self._entries)
+
+    def get_bounds(self) -> TableBounds:
+        """Return the size and bound of every table (I11)."""
+        return {
+            **self._queues.get_bounds(),
+            "submissions_checked": (self.client_window.checking, self.client_window.max_checking),
+            "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
+            "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
+            "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
+        }
+
+    def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
+        """Return why an item of `size` bytes with this header is stale or unfunded whatever its legs are (O8)."""
+        key = header.payer, header.channel
+        is_stale = (queue := self._channels.get(key)) and header.sequence < queue.next_sequence
+        pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
+        return self._accounts.check_header(header, size, pending_fees)
+
+    def is_worth_gossiping(self, checked: CheckedItem) -> bool:
+        """Return whether a checked item is a transaction that is not stale, unfunded or a copy of a known one (O8).
+
+        Screening cannot tell this for Ethereum transactions, whose senders are known only from their signatures.
+        """
+        if isinstance(checked, EvmBundle):
+            return checked.id not in self._entries and self._accounts.check_evm_bundle(checked, {}) is None
+        return isinstance(checked, ClientItem)
+
+    # Events
+
+    def on_submitted(
+        self, request: int, screened: ScreenedItems, checked: Sequence[CheckedItem], now: Instant, waited_ms: int = 0
+    ) -> None:
+        """Admit or reject each item of a request. `checked` has the stateless checks' results, which took `waited_ms`.
+
+        The response is deferred until the items that entered the lane are in a durable batch.
+        """
+        submissions: list[SubmissionResult] = []
+        pending: dict[Digest, list[int]] = {}
+        retry_ms = self.client_window.retry_after_ms
+        decoded = zip(screened.items, checked, strict=True)
+        for position in range(len(checked) + len(screened.rejected)):
+            if position in screened.rejected:
+                submissions.append(screened.rejected[position])
+                continue
+            item, result = next(decoded)
+            item_id = compute_item_id(item, result)
+            is_known = item_id in self._entries
+            rejection = self._admit_checked(result, now, waited_ms)
+            if rejection is not None:
+                self.counters.rejected += 1
+                hint_ms = retry_ms if rejection.reason is Reason.QUEUE_FULL else 0
+                submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection, hint_ms))
+                continue
+            stage = self._entries[item_id].stage
+            status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
+            submissions.append(SubmissionResult(status, item_id, is_known=is_known))
+            if stage is EntryStage.IN_LANE:
+                pending.setdefault(item_id, []).append(position)
+        self.counters.rejected += len(screened.rejected) + screened.excess
+        submissions += [SubmissionResult(SubmissionStatus.REJECTED, bytes(32), _OVERLOADED, retry_ms)] * screened.excess
+        self._responses.add(request, submissions, pending, now.mono_ms)
+
+    def _admit_checked(self, checked: CheckedItem, now: Instant, waited_ms: int) -> Rejection | None:
+        # mutant: valid_bundle_rejected
+        if isinstance(checked, ClientItem):
+            return self._admit(checked, now, waited_ms, is_gossiped=False)
+        if isinstance(checked, Rejection):
+            return checked
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "must be a bundle; clients cannot submit other kinds")
+
+    def on_gossiped(self, checked: Sequence[CheckedItem], now: Instant, waited_ms: int = 0) -> None:
+        """Admit gossiped transactions, whose checks took `waited_ms`, and silently drop the invalid ones."""
+        for result in checked:
+            self.counters.gossip_received += 1
+            if isinstance(result, ClientItem) and result.id not in self._entries:
+                self._admit(result, now, waited_ms, is_gossiped=True)
+
+    def on_batched(self, item_ids: Sequence[Digest]) -> None:
+        """Report items as accepted now that their batch is durable and pushed."""
+        for item_id in item_ids:
+            self._responses.on_batched(item_id)
+            entry = self._entries.get(item_id)
+            if entry is not None:
+                entry.stage = EntryStage.BATCHED
+
+    def restore(self, checked: Sequence[CheckedItem], now: Instant, *, is_batched: bool = True) -> None:
+        """Track the transactions of an unexecuted batch that this validator created before a restart (O5).
+
+        They can then be gossiped, their successors need not wait, and a resubmission is not ordered twice. If the
+        batch belongs to an epoch that has ended, `is_batched` is false and they enter the lane again (E5).
+        """
+        for signed in checked:
+            if not isinstance(signed, ClientItem) or signed.id in self._entries:
+                continue
+            entry = self._make_entry(signed, now, is_gossiped=False)
+            queues = self._get_queues(entry)
+            if not self._queues.is_full_for(entry) and self._check(entry, queues) is None:
+                if is_batched:
+                    entry.stage = EntryStage.BATCHED
+                self._insert(entry, queues, now)
+
+    def on_finalized(self, height: Height, now: Instant) -> None:
+        """Record when a block became final, to distinguish the network's latency from this node's execution lag."""
+        self._finalized.append((height, now.mono_ms))
+
+    def on_executed(
+        self,
+        touched: Iterable[ChannelKey],
+        own_delivered: Sequence[Digest],
+        height: Height,
+        now: Instant,
+        consumers: Mapping[Nonce, Digest] = _NO_CONSUMERS,
+        over_capacity: Container[Digest] = (),
+        gas_used: Mapping[Digest, int] = _NO_GAS,
+    ) -> None:
+        """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
+
+        Args:
+            touched: The channels of all bundles in the block.
+            own_delivered: The ids of the block's items from this validator's lane.
+            height: The block's height.
+            now: The current time.
+            consumers: The bundle that consumed each (channel, sequence number) in the block.
+            over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
+            gas_used: The gas that each bundle of Ethereum transactions used in the block.
+        """
+        self._executed_ms = now.mono_ms
+        keys = dict.fromkeys(key for key in touched if key in self._channels)
+        passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
+        consumed = list({entry.id: entry for entry in passed}.values())
+        self._report_to_windows(consumed, height, now)
+        executed = (entry.signed for entry in consumed if entry.id in gas_used)
+        usage = [(each, gas_used[each.id]) for each in executed if isinstance(each, EvmBundle)]
+        self._pacer.on_executed(usage, self._accounts.available_gas)
+        for done in consumed:
+            self._drop_consumed(done, consumers)
+        for item_id in own_delivered:
+            entry = self._entries.get(item_id)
+            if entry is not None and entry.stage is not EntryStage.HELD:
+                self._requeue(entry, item_id in over_capacity)
+                keys |= dict.fromkeys(entry.channels)
+        for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
+            if self._is_expired(entry.signed, height):
+                self.counters.expired += 1
+                self._drop(entry, DropReason.EXPIRED)
+            keys |= dict.fromkeys(entry.channels)
+        self._serve_paced(now)
+        for key in keys:
+            if key in self._channels:
+                self._promote(key, now)
+                self._evict(self._queues.find_far_ahead(key))
+        self._evict(self._queues.find_aged(now.mono_ms))
+        self._gossip_if_left_out(bool(own_delivered), now)
+
+    def _serve_paced(self, now: Instant) -> None:
+        """Give the channels that wait for a pacer their turns."""
+        for key in list(self._queues.awaiting_gas):
+            if not self._pacer.admits(self._accounts.available_gas):
+                break
+            self._promote(key, now)
+        for key in list(self._queues.awaiting_declared_gas):
+            if not (self._decryption_pacer.admits() and self._pacer.admits(self._accounts.available_gas, True)):
+                break
+            self._promote(key, now)
+        for key in list(self._queues.awaiting_decryption):
+            if not self._decryption_pacer.admits():
+                break
+            self._promote(key, now)
+
+    def _is_expired(self, signed: ClientItem, height: Height) -> bool:
+        if isinstance(signed, EvmBundle):
+            return not signed.is_plain and self._accounts.time_ms // 1_000 > signed.terms.valid_until
+        return height >= signed.bundle.valid_until
+
+    def _report_to_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
+        finalized_ms = now.mono_ms
+        while self._finalized and self._finalized[0][0] <= height:
+            finalized_ms = self._finalized.popleft()[1]
+        self.execution_delay_ms = (self.execution_delay_ms + now.mono_ms - finalized_ms) // 2
+        for window in (self.client_window, self.gossip_window):
+            entries = [entry for entry in consumed if entry.is_in_backlog and entry.window is window]
+            if entries:
+                charges = [(entry.payer, entry.weight) for entry in entries]
+                window.on_executed(BlockShare(height, charges, [entry.ready_ms for entry in entries], finalized_ms))
+
+    def on_certified(self, height: Height, now: Instant) -> None:
+        """Report the highest height with a commitment certificate. Repeating a height is harmless."""
+        self.client_window.on_certified(height, now.mono_ms)
+        self.gossip_window.on_certified(height, now.mono_ms)
+        if height > self._certified_height:
+            self._certified_height = height
+            for key in list(self._queues.throttled):
+                self._promote(key, now)
+
+    def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
+        """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
+        if is_included or not self.client_window.backlog or self._add_to_lane is None:
+            self._blocks_left_out = 0
+            return
+        if not self._blocks_left_out:
+            self._left_out_since_ms = now.mono_ms
+        self._blocks_left_out += 1
+        is_overdue = now.mono_ms - self._left_out_since_ms >= self._parameters.gossip_delay_ms
+        if is_overdue and self._blocks_left_out >= MIN_BLOCKS_LEFT_OUT:
+            self._gossip([entry for entry in self._entries.values() if entry.is_in_backlog], now)
+
+    def _drop_consumed(self, entry: MempoolEntry, consumers: Mapping[Nonce, Digest]) -> None:
+        for nonce in entry.nonces:
+            if (winner := consumers.get(nonce, entry.id)) != entry.id:
+                self._drop(entry, DropReason.REPLACED, winner)
+                return
+        if entry.nonces[0] in consumers:
+            self._responses.on_batched(entry.id)  # Another lane ordered it before this one batched it.
+        self._remove(entry)
+
+    def rebind(
+        self,
+        committee_size: int,
+        own_index: ValidatorIndex | None,
+        accounts: AccountState,
+        add_to_lane: AddToLane | None,
+        encrypted_per_block: int = MAX_ENCRYPTED_PER_BLOCK,
+    ) -> None:
+        """Switch to the state and lane of a snapshot or of a new epoch. Call `resume` next."""
+        self._decryption_pacer.rebind(committee_size, encrypted_per_block)
+        self._committee_size = self._pacer.committee_size = committee_size
+        self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
+
+    def resume(self, now: Instant) -> None:
+        """Drop the transactions that the new state has consumed, and requeue those in the previous lane (R2, E5)."""
+        if self._add_to_lane is None and self._is_gossip_enabled:  # A validator that has left passes them on.
+            for entry in self._entries.values():
+                if entry.gossip_ms is None or entry.stage is not EntryStage.HELD:
+                    entry.gossip_ms = now.mono_ms
+                self._add_timer(self._by_time, entry.gossip_ms, entry)
+        in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
+        self.on_executed(tuple(self._channels), in_lane, self._accounts.height, now)
+
+    def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
+        """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
+        is_expired = isinstance(entry.signed, EvmBundle) and self._is_expired(entry.signed, self._accounts.height)
+        if is_over_capacity or (self._is_inadmissible(entry) and not is_expired):  # Its timer drops an expired one.
+            self._evict([entry])
+        else:
+            self.counters.requeued += 1
+            self._queues.requeue(entry)
+
+    def _is_inadmissible(self, entry: MempoolEntry) -> bool:
+        """Return whether the transaction would be rejected even as its payer's next one."""
+        if isinstance(entry.signed, EvmBundle):
+            return self._accounts.check_evm_bundle(entry.signed, {}) is not None
+        bundle = entry.signed.bundle
+        return self._accounts.check_admission(bundle, self._accounts.height + 1, bundle.sequence, 0) is not None
+
+    def on_timer(self, now: Instant) -> None:
+        """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
+        self._responses.on_timer(now.mono_ms)
+        while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
+            self._promote(self._lane_queue.popitem(last=False)[0], now)
+        due = self._pop_due(self._by_time, now.mono_ms)
+        keys = dict.fromkeys(key for entry in due for key in entry.channels)
+        for key in keys:
+            self._promote(key, now)
+        if self._add_to_lane is None:
+            self._gossip(due, now)
+            self._release_ignored(due)
+            for key in keys:
+                self._evict(self._queues.find_far_ahead(key))
+
+    def _release_ignored(self, entries: Iterable[MempoolEntry]) -> None:
+        """Free the capacity of transactions that validators do not order, which could close a window forever (O6)."""
+        cutoff_ms = self._executed_ms - MAX_BACKLOG_GOSSIP_DELAYS * self._parameters.gossip_delay_ms
+        for entry in entries:
+            if entry.ready_ms <= cutoff_ms:
+                entry.leave_backlog()
+
+    def get_timer(self) -> int | None:
+        """Return the monotonic time in ms at which to call `on_timer`, or None."""
+        lane_opens_ms = self._lane_retry_ms if self._lane_queue else None
+        return get_earliest(self._responses.get_timer(), self._by_time.next_due, lane_opens_ms)
+
+    # Internals
+
+    def _admit(self, signed: ClientItem, now: Instant, waited_ms: int, is_gossiped: bool) -> Rejection | None:
+        if signed.id in self._entries:
+            if not is_gossiped:
+                self._expedite(self._entries[signed.id], now)
+            return None
+        entry = self._make_entry(signed, now, is_gossiped)
+        queues = self._get_queues(entry)
+        rejection = self._check(entry, queues) or check_replacement(entry, queues) or self._make_room(entry, queues)
+        if rejection is None:
+            self.counters.admitted += 1
+            self._insert(entry, queues, now)
+            entry.ready_ms = now.mono_ms - waited_ms  # The queue for checks is part of the latency.
+        return rejection
+
+    def _get_queues(self, entry: MempoolEntry) -> dict[ChannelKey, ChannelQueue]:
+        """Return the queues of the entry's channels. Missing ones are created, and `_insert` will register them."""
+        queues = {}
+        for key in entry.channels:
+            if (queue := self._channels.get(key)) is None:
+                expected = self._accounts.get_sequence(*key)
+                queue = ChannelQueue(expected, expected, expected)
+            queues[key] = queue
+        return queues
+
+    def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
+        self.by_bytes[entry.signed.item_bytes] = entry.signed
+        self.dropped.discard(entry.id)
+        if isinstance(entry.signed, EvmBundle):
+            self.evm_index.add(entry.signed)
+        for conflict in self._queues.add(entry, queues, now.mono_ms):
+            if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
+                self._drop(conflict, DropReason.REPLACED, entry.id)
+        self._schedule(entry)
+        for nonce in entry.nonces:
+            self._reservations.update(nonce, entry.signed)
+        self._promote(entry.nonces[0][0], now)
+
+    def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
+        """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
+        entry.include_ms, entry.rank_delay_ms = min(entry.include_ms, now.mono_ms), 0
+        self._promote(entry.nonces[0][0], now)
+        if self._add_to_lane is None and entry.gossip_ms is not None:
+            entry.is_gossiped = False
+            entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
+            self._add_timer(self._by_time, entry.gossip_ms, entry)
+
+    def _check(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+        """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
+        is_stale = False
+        reserved: dict[bytes, int] = {}
+        for key, first in entry.channels.items():
+            if first < queues[key].next_sequence:
+                is_stale, reserved = True, {}
+                break
+            reserved[key[0]] = self._reservations.compute_pending_fees(key, first)
+        if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
+            return rejection
+        if isinstance(entry.signed, EvmBundle):
+            return self._accounts.check_evm_bundle(entry.signed, reserved)
+        bundle, height = entry.signed.bundle, self._accounts.height + 1
+        expected = max(bundle.sequence, queues[bundle.payer, bundle.channel].next_sequence)
+        return self._accounts.check_admission(bundle, height, expected, reserved.get(bundle.payer, 0))
+
+    def _make_room(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+        """Evict parked transactions until a ready one fits, or return a rejection (O8)."""
+        while self._queues.is_full_for(entry):
+            if not has_predecessors(entry, queues) or not (parked := self._queues.find_evictable(entry.nonces[0][0])):
+                return Rejection(Reason.QUEUE_FULL, "item", "the mempool is full; retry later")
+            self._evict([parked])
+        return None
+
+    def _make_entry(self, signed: ClientItem, now: Instant, is_gossiped: bool) -> MempoolEntry:
+        delay_ms = 0
+        if is_gossiped and self._own_index is not None:
+            rank = compute_channel_rank(signed.nonces[0][0], self._own_index, self._committee_size)
+            delay_ms = rank * self._parameters.rank_delay_ms
+        gossip_ms = None
+        if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
+            is_urgent = self._own_index is None and not is_gossiped
+            gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
+        include_ms = now.mono_ms + delay_ms
+        window = self.gossip_window if is_gossiped else self.client_window
+        pacer, decryption_pacer = None, None
+        if isinstance(signed, EvmBundle):
+            pacer = self._pacer
+        elif signed.bundle.is_encrypted:
+            pacer, decryption_pacer = self._pacer if get_declared_gas(signed.bundle) else None, self._decryption_pacer
+        return MempoolEntry(
+            signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer, decryption_pacer, delay_ms
+        )
+
+    def _schedule(self, entry: MempoolEntry) -> None:
+        """Set timers for the entry's validity window, rank delay and gossip."""
+        if not isinstance(entry.signed, EvmBundle):
+            self._add_timer(self._by_height, entry.signed.bundle.valid_until, entry)
+        elif not entry.signed.is_plain:
+            self._add_timer(self._by_timestamp, (entry.signed.terms.valid_until + 1) * 1_000, entry)
+        if entry.valid_from > self._accounts.height + 1:
+            self._add_timer(self._by_height, entry.valid_from - 1, entry)
+        if entry.include_ms > entry.admitted_ms:
+            self._add_timer(self._by_time, entry.include_ms, entry)
+        if entry.gossip_ms is not None and self._add_to_lane is None:
+            self._add_timer(self._by_time, entry.gossip_ms, entry)
+
+    def _add_timer(self, timers: TimerQueue, at: int, entry: MempoolEntry) -> None:
+        timers.add(at, entry.id, self._entries)
+
+    def _pop_due(self, timers: TimerQueue, limit: int) -> list[MempoolEntry]:
+        """Pop the timers up to `limit` and return the entries that are still in the mempool."""
+        return [self._entries[item_id] for item_id in timers.pop_due(limit) if item_id in self._entries]
+
+    def _promote(self, key: ChannelKey, now: Instant) -> None:
+        """Pass a channel's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
+        keys = [key]
+        while keys:
+            if (key := keys.pop()) in self._channels:
+                keys += self._queues.unpark(key, lambda: self._accounts.available_gas, now.mono_ms)
+                keys += self._add_ready_to_lane(key, now)
+
+    def _add_ready_to_lane(self, key: ChannelKey, now: Instant) -> list[ChannelKey]:
+        """Return the other channels of the transactions that were added, whose successors may now follow."""
+        queue = self._channels[key]
+        others: list[ChannelKey] = []
+        while queue.first_held < queue.first_unready:
+            for entry in queue.slots[queue.first_held]:
+                if entry.stage is EntryStage.HELD:
+                    if not self._try_add_to_lane(key, entry, now):
+                        return others
+                    if len(entry.channels) > 1:
+                        others += [other for other in entry.channels if other != key]
+            queue.first_held += 1
+        return others
+
+    def _try_add_to_lane(self, key: ChannelKey, entry: MempoolEntry, now: Instant) -> bool:
+        if entry.rank_delay_ms and entry.include_ms < entry.ready_ms + entry.rank_delay_ms:
+            # Every validator unparks it after the same block, so the ranks must take their turns from there (O7).
+            entry.include_ms = entry.ready_ms + entry.rank_delay_ms
+            self._add_timer(self._by_time, entry.include_ms, entry)
+        is_open = self._accounts.height + 1 >= entry.valid_from
+        if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
+            return False
+        for other, first in entry.channels.items():
+            if self._channels[other].first_held < first:
+                return False
+        if now.mono_ms < self._lane_retry_ms:
+            self._lane_queue[key] = None
+            return False
+        if not self._add_to_lane(entry.id, entry.signed.item_bytes, now):
+            self._lane_retry_ms = now.mono_ms + LANE_RETRY_MS
+            self._lane_queue[key] = None
+            self._lane_queue.move_to_end(key, last=False)
+            return False
+        entry.stage = EntryStage.IN_LANE
+        if entry.is_gossiped:
+            self.counters.gossip_included += 1
+        return True
+
+    def _gossip(self, entries: list[MempoolEntry], now: Instant) -> None:
+        """Gossip those of the transactions that are due, and double their intervals.
+
+        A node without a lane does not learn that a transaction was ordered and rejected, so it rechecks admission here.
+        """
+        items = []
+        for entry in entries:
+            if entry.gossip_ms is None or entry.gossip_ms > now.mono_ms:
+                continue
+            if self._add_to_lane is None and self._drop_inadmissible(entry):
+                continue
+            if not entry.is_gossiped:
+                items.append(entry.signed.item_bytes)
+            entry.gossip_ms = now.mono_ms + max(now.mono_ms - entry.admitted_ms, self._parameters.gossip_delay_ms)
+            if self._add_to_lane is None:
+                self._add_timer(self._by_time, entry.gossip_ms, entry)
+        if items:
+            self.counters.gossip_published += len(items)
+            self.output.gossip.append(PublishItems(tuple(items)))
+
+    def _drop_inadmissible(self, entry: MempoolEntry) -> bool:
+        """Drop an entry that fails admission twice in a row, and return whether it was dropped.
+
+        One failure is tolerated because a refund may restore the payer's fee balance.
+        """
+        was_inadmissible, entry.is_inadmissible = entry.is_inadmissible, self._is_inadmissible(entry)
+        if not (was_inadmissible and entry.is_inadmissible):
+            return False
+        self._evict([entry])
+        return True
+
+    def _evict(self, entries: Iterable[MempoolEntry]) -> None:
+        for entry in entries:
+            self.counters.evicted += 1
+            self._drop(entry, DropReason.EVICTED)
+
+    def _drop(self, entry: MempoolEntry, reason: DropReason, replaced_by: Digest | None = None) -> None:
+        """Remove an unexecuted transaction, and record why for clients that wait for it."""
+        self.dropped.add(entry.id, DroppedTx(reason, self._accounts.height, replaced_by))
+        self._remove(entry)
+
+    def _remove(self, entry: MempoolEntry) -> None:
+        del self.by_bytes[entry.signed.item_bytes]
+        if isinstance(entry.signed, EvmBundle):
+            self.evm_index.remove(entry.signed)
+        for nonce, newest in self._queues.remove(entry):
+            self._reservations.update(nonce, None if newest is None else newest.signed)
+            if nonce[0] not in self._channels:
+                self._lane_queue.pop(nonce[0], None)

@@ -1,0 +1,316 @@
+"""The mempool's transactions, queued by sequence number (nonce) and limited by decoded size (A6, O6, O8).
+
+A channel is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
+admission window. The rest are *parked*. A transaction that uses nonces of several channels is in all their queues, and
+advances only when it can do so in each of them.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count, takewhile
+
+from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
+from sequencer.ordering.mempool.window import PayerTotals
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import ChannelKey, Digest, Nonce, TableBounds
+
+MAX_ENTRIES = 20_000
+MAX_BYTES = 64 << 20
+"""Limit on the decoded size of all transactions."""
+MAX_BYTES_PER_PAYER = 48 << 20
+MAX_BYTES_TO_PARK = 4 << 20
+"""A payer whose transactions would exceed this size cannot add a parked one, which might never pay a fee."""
+MAX_AGE_MS = 120_000
+"""A transaction that is parked, or that validators ignore, is evicted at this age."""
+MAX_SUCCESSORS = 16
+"""How far a sequence number may be ahead of the first one that is not ready."""
+MAX_EVM_SUCCESSORS = 64
+"""The same for paced transactions, counted from the first missing nonce. It equals geth's default."""
+MAX_TXS_PER_SEQUENCE = 2
+"""Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
+
+
+@dataclass(slots=True)
+class ChannelQueue:
+    """The transactions of one channel. The cursors keep the cost of admission independent of their number."""
+
+    next_sequence: int
+    """The channel's next sequence number in the executed state."""
+    first_held: int
+    """Every transaction below this sequence number has been passed to the lane."""
+    first_unready: int
+    """The lowest sequence number that is missing or waits for the window. Transactions from there on are parked."""
+    slots: dict[int, list[MempoolEntry]] = field(default_factory=dict)
+    """The transactions by sequence number, oldest first."""
+
+    @property
+    def first_missing(self) -> int:
+        """The lowest sequence number that is neither executed nor present."""
+        return next(sequence for sequence in count(self.first_unready) if sequence not in self.slots)
+
+
+def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether all earlier transactions of the entry's channels are ready."""
+    for key, sequence in entry.channels.items():  # noqa: SIM110 - a generator is slower, and every admission gets here
+        if sequence > queues[key].first_unready:
+            return False
+    return True
+
+
+def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether the entry comes after all pending transactions of a sender that has some."""
+    return any(first > max(queues[key].slots, default=first) for key, first in entry.channels.items())
+
+
+def _follows_other_kind(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether exactly one of the entry and its pending predecessor is encrypted (O11).
+
+    A block admits its encrypted bundles first, and may have no room for them, so the two must not share a block.
+    """
+    key, sequence = entry.nonces[0]
+    for predecessor in queues[key].slots.get(sequence - 1, ()):
+        if predecessor.decryption_pacer is not entry.decryption_pacer:
+            return True
+    return False
+
+
+def _may_wait(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether `unpark` must check the entry even if it has all its predecessors."""
+    return entry.is_paced or _follows_other_kind(entry, queues)
+
+
+def _get_max_successors(entry: MempoolEntry) -> int:
+    return MAX_EVM_SUCCESSORS if entry.is_paced else MAX_SUCCESSORS
+
+
+class TransactionQueues:
+    """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
+
+    def __init__(self) -> None:
+        self.entries: dict[Digest, MempoolEntry] = {}
+        """In order of admission."""
+        self.channels: dict[ChannelKey, ChannelQueue] = {}
+        self.throttled: dict[ChannelKey, None] = {}
+        """Channels whose next parked transaction waits only for the admission window, in service order."""
+        self.awaiting_gas: dict[ChannelKey, None] = {}
+        """Channels whose next parked transaction waits for the gas budget, in service order."""
+        self.awaiting_declared_gas: dict[ChannelKey, None] = {}
+        """The same for encrypted bundles, which take their turns separately."""
+        self.awaiting_decryption: dict[ChannelKey, None] = {}
+        """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
+        self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
+        """Channels that may have parked transactions, oldest first. No other channel has any."""
+        self._bytes = PayerTotals()
+
+    def get_bounds(self) -> TableBounds:
+        """Return the size and bound of every table (I11)."""
+        return {"mempool_entries": (len(self.entries), MAX_ENTRIES), "mempool_bytes": (self._bytes.total, MAX_BYTES)}
+
+    def check_limits(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+        """Return a rejection if a new entry exceeds a limit of its payer or of one of its channels."""
+        limit = MAX_BYTES_PER_PAYER
+        for key, sequence in entry.nonces:
+            queue = queues[key]
+            # The gas budget parks Ethereum transactions routinely, and their clients do not retry.
+            awaited = queue.first_missing if entry.is_paced or key in self.awaiting_decryption else queue.first_unready
+            if sequence - awaited > _get_max_successors(entry):
+                ahead = f"is more than {_get_max_successors(entry)} ahead of the awaited number {awaited}"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", f"{ahead}; send that first")
+            conflicts = queue.slots.get(sequence)
+            if conflicts and sum(each.stage is not EntryStage.HELD for each in conflicts) >= MAX_TXS_PER_SEQUENCE:
+                detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
+            if entry.channels[key] > queue.first_unready:
+                limit = MAX_BYTES_TO_PARK
+        if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
+            awaited = queues[entry.nonces[0][0]].first_unready
+            detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
+            return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
+        lacks_gas = entry.pacer is not None and bool(self._get_gas_wait_list(entry))
+        lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
+        if (lacks_gas or lacks_decryption) and self.is_full_for(
+            entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2
+        ):
+            # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
+            resource = "gas" if lacks_gas else "decryption"
+            return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
+        return None
+
+    def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
+        """Return whether a new entry exceeds this share of a limit of the whole mempool."""
+        return len(self.entries) >= share * MAX_ENTRIES or self._bytes.total + entry.size > share * MAX_BYTES
+
+    def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> list[MempoolEntry]:
+        """Add an entry to the queues of its channels, and return the older ones that use one of its nonces."""
+        self.channels.update(queues)
+        self.entries[entry.id] = entry
+        self._bytes.add(entry.payer, entry.size)
+        conflicts: dict[Digest, MempoolEntry] = {}
+        for key, sequence in entry.nonces:
+            slot = queues[key].slots.setdefault(sequence, [])
+            for conflict in slot:
+                conflicts[conflict.id] = conflict
+            slot.append(entry)
+        if (entry.stage is EntryStage.HELD and _may_wait(entry, queues)) or not has_predecessors(entry, queues):
+            self._park(entry)
+        else:
+            self._rewind(entry)
+            entry.enter_backlog(now_ms)
+        return list(conflicts.values())
+
+    def remove(self, entry: MempoolEntry) -> list[tuple[Nonce, MempoolEntry | None]]:
+        """Remove an entry, and return each of its nonces with the newest remaining entry that uses it."""
+        del self.entries[entry.id]
+        self._bytes.add(entry.payer, -entry.size)
+        entry.leave_backlog()
+        remaining, gaps = [], []
+        for key, sequence in entry.nonces:
+            queue = self.channels[key]
+            slot = queue.slots[sequence]
+            slot.remove(entry)
+            remaining.append(((key, sequence), slot[-1] if slot else None))
+            if not slot:
+                del queue.slots[sequence]
+                if queue.next_sequence <= sequence < queue.first_unready:
+                    gaps.append((key, sequence))
+        if gaps:
+            self._open_gaps(gaps)
+        for key in entry.channels:
+            if not self.channels[key].slots:
+                del self.channels[key]
+                self._gapped.pop(key, None)
+                self._stop_waiting(key)
+        return remaining
+
+    def _stop_waiting(self, key: ChannelKey) -> None:
+        self.throttled.pop(key, None)
+        self.awaiting_gas.pop(key, None)
+        self.awaiting_declared_gas.pop(key, None)
+        self.awaiting_decryption.pop(key, None)
+
+    def _waits_for_capacity(self, key: ChannelKey) -> bool:
+        lists = (self.awaiting_gas, self.throttled, self.awaiting_declared_gas, self.awaiting_decryption)
+        return any(key in waiting for waiting in lists)
+
+    def _get_gas_wait_list(self, entry: MempoolEntry) -> dict[ChannelKey, None]:
+        return self.awaiting_gas if entry.decryption_pacer is None else self.awaiting_declared_gas
+
+    def _rewind(self, entry: MempoolEntry) -> None:
+        for key, sequence in entry.channels.items():
+            self.channels[key].first_held = min(self.channels[key].first_held, sequence)
+
+    def _park(self, entry: MempoolEntry) -> None:
+        """Keep an entry and its successors out of the backlog until `unpark` has checked it."""
+        entry.leave_backlog()
+        self._open_gaps(list(entry.channels.items()))
+
+    def _open_gaps(self, gaps: list[Nonce]) -> None:
+        """Park the transactions from these nonces onwards. Those in the lane stay in the backlog until ordered."""
+        while gaps:
+            key, first = gaps.pop()
+            queue = self.channels[key]
+            self._gapped[key] = None
+            parked = range(max(first, queue.next_sequence), queue.first_unready)
+            if parked:
+                queue.first_unready, queue.first_held = parked.start, min(queue.first_held, parked.start)
+            for sequence in parked:
+                for entry in queue.slots.get(sequence, ()):
+                    if entry.stage is EntryStage.HELD:
+                        entry.leave_backlog()
+                        gaps += entry.channels.items()
+
+    def unpark(self, key: ChannelKey, available_gas: Callable[[], int], now_ms: int) -> list[ChannelKey]:
+        """Make a channel's transactions ready, until one is missing or has to wait for capacity or another channel.
+
+        Returns the other channels of the transactions that became ready.
+        """
+        queue = self.channels[key]
+        others: list[ChannelKey] = []
+        start = queue.first_unready
+        while slot := queue.slots.get(queue.first_unready):
+            newest = slot[-1]
+            if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
+                if not has_predecessors(newest, self.channels):
+                    break
+                if (waiting := self._find_wait_list(newest, available_gas)) is not None:
+                    if queue.first_unready > start or key not in waiting:
+                        self._stop_waiting(key)  # The other waiting channels get the next turn.
+                    waiting[key] = None
+                    return others
+                others += [other for other in newest.channels if other != key]
+            for entry in slot:
+                entry.enter_backlog(now_ms)
+            queue.first_unready += 1
+        self._stop_waiting(key)
+        return others
+
+    def _find_wait_list(self, entry: MempoolEntry, available_gas: Callable[[], int]) -> dict[ChannelKey, None] | None:
+        """Return the channels with which the entry has to wait, or None if it may enter the backlog."""
+        if _follows_other_kind(entry, self.channels):
+            return self.awaiting_decryption
+        if entry.decryption_pacer is not None and not entry.decryption_pacer.admits():
+            return self.awaiting_decryption
+        if entry.pacer is not None and not entry.pacer.admits(available_gas(), entry.decryption_pacer is not None):
+            return self._get_gas_wait_list(entry)
+        return None if entry.window.admits(entry.payer) else self.throttled
+
+    def requeue(self, entry: MempoolEntry) -> None:
+        """Take back a transaction that the lane has ordered without effect."""
+        entry.stage = EntryStage.HELD
+        self._rewind(entry)
+        if _may_wait(entry, self.channels) or not has_predecessors(entry, self.channels):
+            self._park(entry)
+
+    def advance(self, key: ChannelKey, expected: int) -> list[MempoolEntry]:
+        """Move a channel's cursors up to the executed state, and return the transactions that they have passed."""
+        queue = self.channels[key]
+        passed: Sequence[int] = range(queue.next_sequence, expected)
+        if len(passed) > len(queue.slots):
+            passed = [sequence for sequence in queue.slots if sequence < expected]
+        queue.next_sequence = expected
+        queue.first_held = max(queue.first_held, expected)
+        queue.first_unready = max(queue.first_unready, expected)
+        return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
+
+    def find_far_ahead(self, key: ChannelKey) -> list[MempoolEntry]:
+        """Return the transactions more than `MAX_SUCCESSORS` above a gap that opened after their admission."""
+        queue = self.channels.get(key)
+        if queue is None or len(queue.slots) == queue.first_unready - queue.next_sequence:
+            return []
+        if self._waits_for_capacity(key):
+            return []
+        missing = queue.first_missing
+        held = (
+            (number, each) for number, slot in queue.slots.items() for each in slot if each.stage is EntryStage.HELD
+        )
+        return list({each.id: each for number, each in held if number > missing + _get_max_successors(each)}.values())
+
+    def find_aged(self, now_ms: int) -> list[MempoolEntry]:
+        """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block.
+
+        A paced transaction whose sender waits for capacity is on its way, and its client will not send it again.
+        """
+        old = takewhile(lambda entry: now_ms - entry.admitted_ms >= MAX_AGE_MS, self.entries.values())
+        parked = (entry for entry in old if entry.stage is EntryStage.HELD and not entry.is_in_backlog)
+        return [entry for entry in parked if not self._is_on_its_way(entry)]
+
+    def _is_on_its_way(self, entry: MempoolEntry) -> bool:
+        if entry.is_paced:
+            return any(map(self._waits_for_capacity, entry.channels))
+        return entry.nonces[0][0] in self.awaiting_decryption
+
+    def find_evictable(self, spared: ChannelKey) -> MempoolEntry | None:
+        """Return the last transaction of the oldest channel with a gap, trying the channel `spared` last."""
+        if spared in self._gapped:
+            self._gapped.move_to_end(spared)
+        while self._gapped:
+            key = next(iter(self._gapped))
+            queue = self.channels[key]
+            entry = queue.slots[last := max(queue.slots)][-1]
+            if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.is_paced):
+                return entry
+            del self._gapped[key]
+        return None

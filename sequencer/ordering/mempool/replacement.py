@@ -1,0 +1,38 @@
+"""geth's rule for replacing a pending Ethereum transaction with another that has the same nonce (O10)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from sequencer.ordering.mempool.queues import ChannelQueue
+from sequencer.ordering.mempool.tables import MempoolEntry
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import ChannelKey
+
+PRICE_BUMP_PERCENT = 10
+
+
+def check_replacement(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
+    """Return a rejection unless each Ethereum transaction outbids the pending one with its nonce, if there is one."""
+    if not isinstance(entry.signed, EvmBundle):
+        return None
+    for index, (nonce, transaction) in enumerate(zip(entry.nonces, entry.signed.transactions, strict=True)):
+        for pending in queues[nonce[0]].slots.get(nonce[1], ()):
+            assert isinstance(pending.signed, EvmBundle)
+            if not _outbids(transaction, pending.signed.get_transaction(nonce)):
+                detail = f"replacement transaction underpriced: raise both fees by {PRICE_BUMP_PERCENT}%"
+                return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+    return None
+
+
+def _outbids(new: Transaction, old: Transaction) -> bool:
+    # Unlike geth, this accepts a tip that stays at zero, since zero is the tip that nodes suggest.
+    return all(
+        100 * offered >= (100 + PRICE_BUMP_PERCENT) * previous
+        for offered, previous in (
+            (new.max_fee_per_gas, old.max_fee_per_gas),
+            (new.max_priority_fee_per_gas, old.max_priority_fee_per_gas),
+        )
+    )

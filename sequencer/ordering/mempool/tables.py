@@ -1,0 +1,236 @@
+"""The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
+
+A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels. A
+bundle of Ethereum transactions uses one per leg, and each sender counts as a payer with a single channel.
+
+A lane is the chain of batches through which a validator submits transactions for ordering.
+"""
+
+from __future__ import annotations
+
+import enum
+import heapq
+from collections import OrderedDict
+from collections.abc import Container
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
+from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.window import AdmissionWindow, compute_weight
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.fees import compute_max_fee
+from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address, ChannelKey, Digest, Height, Nonce
+
+_MIN_SWEEP_SIZE = 1_024
+"""A timer queue smaller than this is not worth sweeping."""
+MAX_DROPPED_TXS = 20_000
+"""Limit on records of dropped transactions. The oldest is evicted first."""
+
+
+class EntryStage(enum.Enum):
+    """The progress of a transaction in the mempool."""
+
+    HELD = "held"
+    """Waiting for its predecessor, its validity window, its inclusion delay or lane capacity."""
+    IN_LANE = "laned"
+    """Passed to this validator's lane for batching."""
+    BATCHED = "batched"
+    """In one of this validator's durable batches."""
+
+
+@dataclass(slots=True)
+class MempoolEntry:
+    """A transaction in the mempool. Times are monotonic milliseconds."""
+
+    signed: ClientItem
+    window: AdmissionWindow
+    """The window of the source from which it arrived."""
+    admitted_ms: int
+    is_gossiped: bool
+    """Whether it arrived by gossip. It is then not gossiped again unless a client also submits it."""
+    include_ms: int
+    """The earliest time at which it may enter the lane."""
+    gossip_ms: int | None
+    """The earliest time to gossip it, or None for never. A node without a lane also rechecks admission then."""
+    pacer: GasPacer | None = None
+    """Set for Ethereum transactions, plain or encrypted, which enter the backlog only while there is gas for them."""
+    decryption_pacer: DecryptionPacer | None = None
+    """Set for encrypted bundles, which enter the backlog only while blocks can decrypt them."""
+    rank_delay_ms: int = 0
+    """How long this validator leaves a gossiped transaction to those of a lower rank (O7)."""
+    stage: EntryStage = EntryStage.HELD
+    is_inadmissible: bool = False
+    """Whether it failed the last such recheck."""
+    is_in_backlog: bool = False
+    """Whether it counts towards that window, which it does unless it is parked or validators ignore it."""
+    ready_ms: int = 0
+    """When it entered that backlog."""
+    id: Digest = field(init=False)
+    nonces: tuple[Nonce, ...] = field(init=False)
+    channels: dict[ChannelKey, int] = field(init=False)
+    """The first of those nonces in each channel. Any others follow it without a gap."""
+    is_paced: bool = field(init=False)
+    """Whether it routinely has to wait for capacity, although it has all its predecessors."""
+    valid_from: Height = field(init=False)
+    payer: Address = field(init=False)
+    size: int = field(init=False)
+    """The estimated memory use in bytes."""
+    weight: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        signed = self.signed
+        self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
+        self.channels, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
+        self.valid_from = 0 if isinstance(signed, EvmBundle) else signed.bundle.valid_from
+        self.is_paced = self.pacer is not None or self.decryption_pacer is not None
+        self.weight = compute_weight(signed.item_bytes)
+
+    def enter_backlog(self, now_ms: int) -> None:
+        if not self.is_in_backlog:
+            self.is_in_backlog, self.ready_ms = True, now_ms
+            self.window.add_backlog(self.payer, self.weight)
+            self._report_to_pacer(1)
+
+    def leave_backlog(self) -> None:
+        if self.is_in_backlog:
+            self.is_in_backlog = False
+            self.window.add_backlog(self.payer, -self.weight)
+            self._report_to_pacer(-1)
+
+    def _report_to_pacer(self, count: int) -> None:
+        if self.pacer is not None:
+            self.pacer.add_backlog(self.signed, count)
+        if self.decryption_pacer is not None:
+            self.decryption_pacer.backlog += count
+
+
+class FeeReservations:
+    """The maximum fees of the transactions in the mempool, per sequence number and summed per payer (A17).
+
+    Admission uses the sums to check a payer's fee balance without visiting all of its transactions.
+    """
+
+    def __init__(self, parameters: Parameters) -> None:
+        self._parameters = parameters
+        self._by_sequence: dict[ChannelKey, dict[int, int]] = {}
+        self._highest: dict[ChannelKey, int] = {}
+        """An upper bound on each channel's reserved sequence numbers."""
+        self._totals: dict[Address, int] = {}
+
+    def update(self, nonce: Nonce, newest: ClientItem | None) -> None:
+        """Reserve the fee of the newest bundle at a sequence number, or release the reservation if it is None."""
+        channel_key, sequence = nonce
+        fees = self._by_sequence.setdefault(channel_key, {})
+        total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
+        if newest is not None:
+            fees[sequence] = self._compute_max_cost(newest, nonce)
+            total += fees[sequence]
+            self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
+        if total:
+            self._totals[channel_key[0]] = total
+        if not fees:
+            del self._by_sequence[channel_key], self._highest[channel_key]
+
+    def _compute_max_cost(self, signed: ClientItem, nonce: Nonce) -> int:
+        if isinstance(signed, EvmBundle):
+            return signed.get_max_cost(signed.get_transaction(nonce))
+        return compute_max_fee(signed.bundle, self._parameters) + signed.bundle.value
+
+    def compute_pending_fees(self, key: ChannelKey, first: int) -> int:
+        """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""
+        total = self._totals.get(key[0], 0)
+        if first > self._highest.get(key, -1):
+            return total
+        fees, later = self._by_sequence[key], range(first, self._highest[key] + 1)
+        return total - sum(fees.get(sequence, 0) for sequence in later)
+
+
+class TimerQueue:
+    """A heap of transaction timers, keyed by time or by height. A transaction may have several.
+
+    Timers are cancelled lazily. Those of removed transactions are swept out whenever the heap has doubled (I11).
+    """
+
+    def __init__(self) -> None:
+        self._timers: list[tuple[int, int, Digest]] = []
+        self._counter = 0
+        self._sweep_at = _MIN_SWEEP_SIZE
+
+    @property
+    def next_due(self) -> int | None:
+        """The time or height of the earliest timer, or None."""
+        return self._timers[0][0] if self._timers else None
+
+    def add(self, at: int, item_id: Digest, live_ids: Container[Digest]) -> None:
+        """Add a timer for `item_id`. `live_ids` are the transactions whose timers must survive a sweep."""
+        if len(self._timers) >= self._sweep_at:
+            self._sweep(live_ids)
+        self._counter += 1
+        heapq.heappush(self._timers, (at, self._counter, item_id))
+
+    def pop_due(self, limit: int) -> list[Digest]:
+        """Remove the timers up to and including `limit`, and return their ids in order, without duplicates."""
+        due: dict[Digest, None] = {}
+        while self._timers and self._timers[0][0] <= limit:
+            due[heapq.heappop(self._timers)[2]] = None
+        return list(due)
+
+    def _sweep(self, live_ids: Container[Digest]) -> None:
+        live: dict[tuple[int, Digest], int] = {}
+        for at, order, item_id in sorted(self._timers):
+            if item_id in live_ids:
+                live.setdefault((at, item_id), order)
+        # A sorted list is a valid heap.
+        self._timers = [(at, order, item_id) for (at, item_id), order in live.items()]
+        self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._timers))
+
+
+class DropReason(enum.Enum):
+    """Why a transaction left the mempool without being executed."""
+
+    REPLACED = "replaced"
+    """Another transaction used the same payer, channel and sequence number."""
+    EXPIRED = "expired"
+    """Its validity window ended."""
+    EVICTED = "evicted"
+    """It exceeded a limit of the mempool or became inadmissible. Another node may still order it (O8)."""
+
+
+class DroppedTx(NamedTuple):
+    """The record of a dropped transaction."""
+
+    reason: DropReason
+    height: Height
+    """The executed height when it was dropped."""
+    replaced_by: Digest | None
+    """The id of its replacement, if any."""
+
+
+class DroppedTxs:
+    """Recently dropped transactions by bundle id, for status queries. The records are not persisted (A18)."""
+
+    def __init__(self) -> None:
+        self._dropped: OrderedDict[Digest, DroppedTx] = OrderedDict()
+
+    def add(self, bundle_id: Digest, dropped: DroppedTx) -> None:
+        """Record a dropped transaction, replacing any earlier record of it."""
+        self.discard(bundle_id)
+        self._dropped[bundle_id] = dropped
+        if len(self._dropped) > MAX_DROPPED_TXS:
+            self._dropped.popitem(last=False)
+
+    def discard(self, bundle_id: Digest) -> None:
+        """Delete the record of a transaction, if there is one."""
+        self._dropped.pop(bundle_id, None)
+
+    def get(self, bundle_id: Digest) -> DroppedTx | None:
+        """Return the record, or None if the transaction was not dropped recently."""
+        return self._dropped.get(bundle_id)
+
+    @property
+    def size(self) -> int:
+        """The number of records."""
+        return len(self._dropped)

@@ -1,0 +1,159 @@
+"""An adaptive limit on the work that a node has admitted and the network has not yet completed (O6).
+
+The limit works like the congestion window of delay-based TCP. The round trip runs from a transaction's arrival until
+this node has executed it and holds a commitment certificate, which shows that a quorum has kept up too. The window
+grows while that latency is close to the network's base latency, and shrinks when transactions queue, whichever resource
+they queue for. Sizes are in units of weight, which covers count and bytes.
+
+One payer may fill an idle window. Payers below an equal share may then overdraw it by half, which holds back the
+larger ones until the shares have evened out.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from math import isqrt
+from typing import NamedTuple, TypeAlias
+
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import Address, Height
+
+BYTES_PER_WEIGHT = 4_096
+"""Carrying this many bytes costs a validator about as much as one small transaction."""
+MIN_LIMIT = 32
+INITIAL_LIMIT = 256
+MAX_LIMIT = 8_192
+TARGET_QUEUE_MS = 1_200
+"""The queueing delay that the window aims for under overload. A shorter queue makes blocks small and inefficient."""
+MIN_RETRY_MS = 20
+MAX_RETRY_MS = 500
+Charge: TypeAlias = tuple[Address, int]
+"""The payer and weight of one item."""
+
+
+def compute_weight(item: bytes) -> int:
+    """Return how much of the window an encoded item occupies."""
+    return 1 + min(len(item), MAX_ITEM_BYTES) // BYTES_PER_WEIGHT  # An oversize item is rejected unread.
+
+
+class PayerTotals:
+    """An amount per payer, and their sum. Payers whose amount is zero take no memory."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self.by_payer: dict[Address, int] = {}
+
+    def add(self, payer: Address, amount: int) -> None:
+        """Add a positive or negative amount."""
+        self.total += amount
+        if remaining := self.by_payer.pop(payer, 0) + amount:
+            self.by_payer[payer] = remaining
+
+
+class BlockShare(NamedTuple):
+    """The transactions from one window that a block has executed. Times are local and monotonic."""
+
+    height: Height
+    charges: Sequence[Charge]
+    entered_ms: Sequence[int]
+    """When each transaction arrived or stopped being parked."""
+    finalized_ms: int
+
+
+class AdmissionWindow:
+    """The backlog from one source of transactions, and its current limit."""
+
+    def __init__(self, limit: int = INITIAL_LIMIT) -> None:
+        self.limit = limit
+        self.checking = 0
+        """The weight of the items whose stateless checks are in progress."""
+        self.backlog = 0
+        """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
+        self._uncertified: deque[BlockShare] = deque()
+        self._usage = PayerTotals()
+        self._initial_limit = self._highest_limit = limit
+        self._base_ms: int | None = None
+        """The estimated time from admission to finality without load."""
+        self._latency_ms = 0
+        self._round_started_ms = 0
+        self._round_peak = 0
+
+    @property
+    def used(self) -> int:
+        """The weight that counts towards the limit."""
+        return self._usage.total
+
+    @property
+    def max_checking(self) -> int:
+        """The bound on `checking`. The last item of a prefix may overshoot, so that large items do not starve."""
+        return self._highest_limit * 3 // 2 + MAX_ITEM_BYTES // BYTES_PER_WEIGHT
+
+    @property
+    def retry_after_ms(self) -> int:
+        """The time in which about a quarter of the backlog executes."""
+        return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
+
+    def admits(self, payer: Address) -> bool:
+        """Return whether another item of this payer fits."""
+        used, by_payer = self._usage.total, self._usage.by_payer
+        if used < self.limit:
+            return True
+        return used < self.limit * 3 // 2 and by_payer.get(payer, 0) < self.limit // len(by_payer)
+
+    def try_reserve(self, payer: Address, weight: int) -> bool:
+        """Reserve capacity for checking an item if it fits. Call `release` after the checks."""
+        if is_admitted := self.admits(payer):
+            self.checking += weight
+            self._usage.add(payer, weight)
+        self._round_peak = max(self._round_peak, self._usage.total)
+        return is_admitted
+
+    def release(self, charges: Iterable[Charge]) -> None:
+        """End reservations."""
+        for payer, weight in charges:
+            self.checking -= weight
+            self._usage.add(payer, -weight)
+
+    def add_backlog(self, payer: Address, weight: int) -> None:
+        """Count an admitted transaction, or stop counting it if `weight` is negative."""
+        self.backlog += weight
+        self._usage.add(payer, weight)
+
+    def on_executed(self, share: BlockShare) -> None:
+        """Keep counting executed transactions until their block is certified."""
+        self._uncertified.append(share)
+        for payer, weight in share.charges:
+            self._usage.add(payer, weight)
+
+    def on_certified(self, height: Height, now_ms: int) -> None:
+        """Free the capacity of the executed blocks up to `height`, and adapt the limit to their latency."""
+        while self._uncertified and self._uncertified[0].height <= height:
+            share = self._uncertified.popleft()
+            for payer, weight in share.charges:
+                self._usage.add(payer, -weight)
+            self._adapt(share.entered_ms, share.finalized_ms, now_ms)
+
+    def _adapt(self, entered_ms: Sequence[int], finalized_ms: int, now_ms: int) -> None:
+        """Change the limit once per round, which ends with a transaction admitted under the current limit."""
+        newest_ms = max(entered_ms)
+        # Execution lag stays out of the base, or a node that falls behind would learn to tolerate long queues.
+        ordering_ms = finalized_ms - newest_ms
+        if ordering_ms < 0:
+            return  # Another node had the transaction ordered before this one admitted it.
+        self._base_ms = ordering_ms if self._base_ms is None else min(self._base_ms, ordering_ms)
+        if newest_ms < self._round_started_ms:
+            return
+        if self.limit < MIN_LIMIT * 3 // 2:
+            # So small a backlog cannot explain the delay, so the network itself has become slower.
+            self._base_ms = (self._base_ms + ordering_ms) // 2
+        self._latency_ms = max(1, now_ms - sum(entered_ms) // len(entered_ms))
+        # The base is a best case. A typical transaction also waits for the next proposal.
+        target_ms = self._base_ms * 3 // 2 + TARGET_QUEUE_MS
+        ideal = self.limit * target_ms // self._latency_ms
+        # Low latency says nothing about a window that was not used.
+        ceiling = max(self.limit, self._initial_limit, 2 * min(self._round_peak, self.limit))
+        # The square root favours small windows, so that nodes that share a bottleneck converge to similar limits.
+        self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + isqrt(self.limit), ceiling, MAX_LIMIT))
+        self._highest_limit = max(self._highest_limit, self.limit)
+        self._round_started_ms, self._round_peak = now_ms, 0

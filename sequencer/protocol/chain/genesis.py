@@ -1,0 +1,343 @@
+"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the chain id.
+
+Every node runs an embedded rollup, whereas only dedicated executors run an external one. A lane is one validator's hash
+chain of batches.
+"""
+
+from __future__ import annotations
+
+import enum
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Annotated, TypeAlias, TypeVar
+
+from msgspec import Meta
+
+from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.codec import U32_MAX, U64, WireStruct, check_size, convert, decode, encode
+from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.signatures import SCHEME, is_valid_public_key
+from sequencer.protocol.errors import DecodeError, LocalError, UnknownEpochError
+from sequencer.protocol.parameters import (
+    BATCH_OVERHEAD_BYTES,
+    MAX_COMMITTEE_SIZE,
+    MAX_DECIDE_WITHIN,
+    MAX_LANES_MEMORY_BYTES,
+    Parameters,
+)
+from sequencer.protocol.primitives import (
+    SYSTEM_NAME,
+    Address,
+    Digest,
+    Epoch,
+    PublicKey,
+    RollupId,
+    StateKey,
+    StoredValue,
+    ValidatorIndex,
+)
+
+NAME_PATTERN = re.compile(r"\A[a-z][a-z0-9-]{0,31}\Z")
+"""Matches the names of validators, rollups and executors."""
+MAX_GENESIS_ENTRIES = 120_000
+"""Limit on the fee balances, and on the initial state entries of each rollup."""
+DEVELOPMENT_TIME_MS = 1_767_225_600_000
+"""2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
+MAX_GENESIS_BYTES = 24 << 20
+MAX_EXECUTORS = 16
+"""Limit on the executors of one external rollup."""
+MIN_DECISION_HEIGHTS = 5
+"""The blocks needed to decide a bundle on an external rollup under honest leaders, including one spare (A21)."""
+DATA_VM = "data"
+"""The VM of a data rollup, which orders opaque entries without executing them (A22)."""
+EVM_VM = "evm"
+"""The VM of an embedded rollup that executes Ethereum transactions."""
+ANVIL_VM = "anvil"
+"""The VM of an external rollup whose executors run an Ethereum client."""
+MAX_CHAIN_ID = 2**53 - 1
+"""JavaScript tools represent chain ids as numbers."""
+
+_Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
+_Ordered = TypeVar("_Ordered", int, bytes, str)
+
+
+class GenesisValidator(WireStruct, frozen=True):
+    """A validator's consensus key, voting power and three libp2p peer ids. Its address is a setting of each node."""
+
+    name: _Name
+    public_key: PublicKey
+    power: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    votes: PeerId
+    """The host for consensus messages between validators."""
+    data: PeerId
+    """The host for batches and block sync between validators."""
+    open: PeerId
+    """The host that accepts untrusted peers."""
+    account: Address | None = None
+    """The account that owns the stake. None stands for the account of the consensus key."""
+    l1_address: OptionalL1Address = b""
+    encryption_key: EncryptionKey = b""
+
+    def validate(self) -> None:
+        _check_public_key(self.public_key)
+
+    def to_validator(self, index: ValidatorIndex) -> Validator:
+        """Return the member of the first committee."""
+        keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
+        return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
+
+
+class GenesisExecutor(WireStruct, frozen=True):
+    """An executor of an external rollup, with the key that verifies its attestations."""
+
+    name: _Name
+    public_key: PublicKey
+
+    def validate(self) -> None:
+        _check_public_key(self.public_key)
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorSet:
+    """The keys of an external rollup's executors, by executor index (A9)."""
+
+    public_keys: tuple[bytes, ...]
+
+    @property
+    def fault_count(self) -> int:
+        """The number of faulty executors tolerated. An honest majority suffices, as the order is already agreed."""
+        return (len(self.public_keys) - 1) // 2
+
+    @property
+    def threshold(self) -> int:
+        """The number of signatures that guarantees at least one from an honest executor."""
+        # mutant: executor_threshold_f
+        return self.fault_count + 1
+
+
+class RollupKind(str, enum.Enum):
+    """The execution mode of a rollup."""
+
+    EMBEDDED = "embedded"
+    """Every node executes the rollup."""
+    EXTERNAL = "external"
+    """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
+
+
+class Plugin(WireStruct, frozen=True):
+    """What every node must know about a VM that is not built in, even if it does not execute that VM (A40)."""
+
+    version: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9.+_-]{1,32}\Z")]
+    has_balances: bool
+    """Whether the VM has the built-in transfer operations, so that it can receive messages (A19)."""
+
+
+class Rollup(WireStruct, frozen=True):
+    """A rollup's configuration and initial state."""
+
+    id: Annotated[int, Meta(ge=1, le=U32_MAX)]
+    name: _Name
+    vm: Annotated[str, Meta(max_length=32)]
+    """The name of a built-in or installed VM, such as "transfer" or "amm"."""
+    kind: RollupKind
+    state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
+    executors: Annotated[tuple[GenesisExecutor, ...], Meta(max_length=MAX_EXECUTORS)] = ()
+    chain_id: Annotated[int, Meta(ge=0, le=MAX_CHAIN_ID)] = 0
+    """The EIP-155 chain id of a rollup that executes Ethereum transactions, and 0 for any other."""
+    plugin: Plugin | None = None
+    """None if the VM is built in."""
+    recovery_address: OptionalL1Address = b""
+    """The L1 address that can claim the rollup's ether that no account with an exit address holds."""
+
+    def validate(self) -> None:
+        if self.name == SYSTEM_NAME:
+            raise DecodeError("name", f"must not be {SYSTEM_NAME!r}, which is reserved")
+        if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
+            raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
+        if self.vm == DATA_VM and self.executors:
+            raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
+        if bool(self.chain_id) != (self.vm in (EVM_VM, ANVIL_VM)):
+            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
+        if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
+            raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
+        _check_ascending("state", [key for key, _ in self.state])
+        _check_ascending("executors", [executor.name for executor in self.executors])
+
+    @property
+    def executor_set(self) -> ExecutorSet:
+        """The executors' public keys."""
+        return ExecutorSet(tuple(executor.public_key for executor in self.executors))
+
+    @property
+    def executor_faults(self) -> int:
+        """The number of faulty executors that the rollup tolerates (A9)."""
+        return self.executor_set.fault_count
+
+    @property
+    def executor_threshold(self) -> int:
+        """The minimum number of signatures in an executor certificate (A9)."""
+        return self.executor_set.threshold
+
+
+@dataclass(frozen=True, slots=True)
+class ItemRules:
+    """The part of the genesis that the stateless checks of items need."""
+
+    chain_id: Digest
+    embedded_rollups: frozenset[RollupId]
+    executor_sets: Mapping[RollupId, ExecutorSet]
+    """One entry per external rollup."""
+    min_decide_within: int
+    """The shortest timeout, in blocks, of a bundle on an external rollup. It outlasts faulty leaders (A21)."""
+    data_rollups: frozenset[RollupId] = frozenset()
+    """The embedded rollups that accept opaque entries (A22)."""
+    evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
+    """The embedded EVM rollups by chain id."""
+    client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
+    """The external rollups that an execution client runs, by chain id (A36)."""
+    l1: L1Config | None = None
+
+
+class Genesis(WireStruct, frozen=True, dict=True):
+    """A network's configuration and its state at height 0."""
+
+    name: Annotated[str, Meta(max_length=64)]
+    time_ms: U64
+    scheme: Annotated[str, Meta(max_length=64)]
+    """Names the exact signature validation rules, on which all nodes must agree (G3)."""
+    validators: Annotated[tuple[GenesisValidator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
+    rollups: Annotated[tuple[Rollup, ...], Meta(min_length=1, max_length=256)]
+    fee_balances: Annotated[tuple[tuple[Address, U64], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
+    """The funds from which accounts pay sequencing fees (A17)."""
+    parameters: Parameters
+    l1: L1Config | None = None
+    """The contract on which the network settles, if it has one."""
+
+    def validate(self) -> None:
+        if self.scheme != SCHEME:
+            raise DecodeError("scheme", f"is {self.scheme!r}, but this program supports only {SCHEME!r}")
+        validator_keys = [validator.public_key for validator in self.validators]
+        executor_keys = [executor.public_key for rollup in self.rollups for executor in rollup.executors]
+        _check_distinct("validators.name", [validator.name for validator in self.validators])
+        _check_distinct("validators.public_key", validator_keys)
+        _check_distinct("validators.account", [each.account or each.public_key for each in self.validators])
+        if self.l1 is not None:
+            if any(len(validator.l1_address) != 20 for validator in self.validators):
+                raise DecodeError("validators.l1_address", "must have 20 bytes in a network with an L1")
+            _check_distinct("validators.l1_address", [validator.l1_address for validator in self.validators])
+        _check_distinct("rollups.executors.public_key", validator_keys + executor_keys)
+        _check_distinct("rollups.name", [rollup.name for rollup in self.rollups])
+        _check_distinct("rollups.chain_id", [rollup.chain_id for rollup in self.rollups if rollup.chain_id])
+        _check_ascending("rollups", [rollup.id for rollup in self.rollups])
+        _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
+        # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
+        limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
+        if self.parameters.max_batch_bytes > limit:
+            raise DecodeError(
+                "parameters.max_batch_bytes", f"must be at most {limit} with {len(self.validators)} validators"
+            )
+
+    def verify(self) -> None:
+        """Raise `DecodeError` if a node would reject this locally constructed genesis."""
+        convert(self, Genesis, "genesis")
+
+    def to_bytes(self) -> bytes:
+        """Return the contents of the genesis file."""
+        return encode(self)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Genesis:
+        """Decode and validate a genesis file, or raise `DecodeError`."""
+        check_size(data, MAX_GENESIS_BYTES, "genesis")
+        return decode(data, cls, "genesis")
+
+    @cached_property
+    def chain_id(self) -> Digest:
+        """The hash of the genesis. Every signature covers it, which prevents replay on other networks."""
+        return hash_tagged(Tag.GENESIS, self.to_bytes())
+
+    @cached_property
+    def committee(self) -> Committee:
+        """The validators of epoch 0."""
+        return make_committee(self.chain_id, 0, tuple(each.to_validator(i) for i, each in enumerate(self.validators)))
+
+    @cached_property
+    def header(self) -> BlockHeader:
+        """The block at height 0, which is final by definition."""
+        return make_genesis_header(0, self.chain_id, self.time_ms, len(self.validators))
+
+    def __hash__(self) -> int:
+        return int.from_bytes(self.chain_id[:7])
+
+    @cached_property
+    def item_rules(self) -> ItemRules:
+        """The inputs of the stateless item checks."""
+        return ItemRules(
+            self.chain_id,
+            frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
+            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
+            min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
+            frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == ANVIL_VM},
+            self.l1,
+        )
+
+    @property
+    def blocking_heights(self) -> int:
+        """The number of heights for which a pending bundle may delay another item (A25)."""
+        return max(self.parameters.max_blocking_heights, self.item_rules.min_decide_within)
+
+    def get_committee(self, epoch: Epoch) -> Committee:
+        """Return the committee of epoch 0 or 1, which the genesis fixes (E1). A light client knows the later ones.
+
+        Raises:
+            UnknownEpochError: The epoch is later.
+        """
+        if epoch == 1:
+            return make_committee(self.chain_id, 1, self.committee.validators)
+        if epoch != 0:
+            message = f"epoch: no committee is known for epoch {epoch}; the genesis defines only epochs 0 and 1"
+            raise UnknownEpochError(message, epoch)
+        return self.committee
+
+    def get_rollup(self, rollup: RollupId) -> Rollup:
+        """Return the rollup with this id, or raise `LocalError`."""
+        for candidate in self.rollups:
+            if candidate.id == rollup:
+                return candidate
+        raise LocalError(f"no rollup has the id {rollup}")
+
+    def get_rollup_by_name(self, name: str) -> Rollup:
+        """Return the rollup with this name, or raise `LocalError`."""
+        for candidate in self.rollups:
+            if candidate.name == name:
+                return candidate
+        raise LocalError(f"no rollup is called {name!r}")
+
+    def get_data_rollup(self, name: str) -> Rollup:
+        """Return the data rollup with this name, or raise `LocalError`."""
+        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.vm == DATA_VM}
+        if name not in rollups:
+            remedy = f"choose from {', '.join(rollups)}" if rollups else "create a network with --rollups NAME:data"
+            raise LocalError(f"no data rollup is called {name!r}; {remedy}")
+        return rollups[name]
+
+
+def _check_public_key(public_key: bytes) -> None:
+    if not is_valid_public_key(public_key):
+        raise DecodeError("public_key", "is not a valid Ed25519 key")
+
+
+def _check_distinct(path: str, values: Sequence[_Ordered]) -> None:
+    if len(set(values)) != len(values):
+        raise DecodeError(path, "must be distinct")
+
+
+def _check_ascending(path: str, values: Sequence[_Ordered]) -> None:
+    if sorted(set(values)) != list(values):
+        raise DecodeError(path, "must be strictly ascending")

@@ -1,0 +1,226 @@
+"""Threshold encryption by publicly verifiable secret sharing (PVSS) on secp256k1 (H1, H2).
+
+The sender shares a fresh secret among the recipients' own public keys, so the recipients need no distributed key
+generation. This is the PVSS variant of F3B (Zhang et al., AFT 2023). The sharing is that of ALBATROSS (Cascudo and
+David, ASIACRYPT 2020) with a single secret. For a random polynomial p and the key pair (x_i, P_i) of share i:
+
+    encrypted share   Y_i = p(i)·P_i, with one proof that the sender knows a p of degree below the threshold
+    decryption share  S_i = Y_i / x_i = p(i)·G, with a Chaum-Pedersen proof
+    secret            p(0)·G, interpolated from a threshold of decryption shares
+
+The secret yields a ChaCha20-Poly1305 key. The sender's proof covers the label and the encrypted body, so nobody can
+move the shares into another ciphertext. It also ensures that every threshold of valid shares gives the same secret.
+
+The group operations come from libsecp256k1. This module has not been audited and does not run in constant time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from hashlib import sha512
+from math import prod
+
+from coincurve import PrivateKey, PublicKey
+from coincurve.utils import GROUP_ORDER_INT as ORDER
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+
+from sequencer.protocol.crypto.hashing import DIGEST_BYTES, Tag, hash_tagged
+
+POINT_BYTES = 33
+SCALAR_BYTES = 32
+SEED_BYTES = 32
+SHARE_BYTES = POINT_BYTES + 2 * SCALAR_BYTES
+"""The size of a decryption share with its proof."""
+
+_NONCE = bytes(12)  # Each key encrypts one message.
+
+
+@dataclass(frozen=True)
+class Recipients:
+    """The compressed public key of each share, and the number of shares that decrypt. A key may hold several shares."""
+
+    keys: tuple[bytes, ...]
+    threshold: int
+
+    @cached_property
+    def digest(self) -> bytes:
+        """The hash with which every ciphertext for these recipients begins."""
+        return hash_tagged(Tag.RECIPIENTS, self.threshold.to_bytes(2), *self.keys)
+
+    @cached_property
+    def points(self) -> tuple[PublicKey, ...]:
+        """The parsed keys. Raises `ValueError` if one is not on the curve."""
+        return tuple(map(PublicKey, self.keys))
+
+
+def is_valid_point(data: bytes) -> bool:
+    """Return whether `data` is a compressed point of the curve."""
+    try:
+        PublicKey(data)
+    except ValueError:
+        return False
+    return len(data) == POINT_BYTES
+
+
+def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes) -> bytes:
+    """Return recipients digest ‖ encrypted shares ‖ challenge ‖ response coefficients ‖ body.
+
+    Args:
+        plaintext: The message. Its length is not hidden.
+        label: 32 public bytes, without which the ciphertext is invalid.
+        recipients: The holders of the shares.
+        seed: 32 secret random bytes. Anyone who learns them can confirm a guess of the plaintext.
+
+    Raises:
+        ValueError: The seed has another length. With a short one, anyone could test guesses of the plaintext.
+    """
+    if len(seed) != SEED_BYTES:
+        raise ValueError(f"seed must be {SEED_BYTES} secret random bytes, got {len(seed)} bytes")
+    entropy, count = hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext), recipients.threshold
+    scalars = [_hash_to_scalar(Tag.PVSS_NONCE, entropy, index.to_bytes(2)) for index in range(2 * count)]
+    polynomial, mask = scalars[:count], scalars[count:]
+    body = _make_cipher(_multiply_generator(polynomial[0]), label).encrypt(_NONCE, plaintext, None)
+    return deal(polynomial, mask, body, label, recipients)
+
+
+def deal(polynomial: Sequence[int], mask: Sequence[int], body: bytes, label: bytes, recipients: Recipients) -> bytes:
+    """Return the ciphertext for an encrypted body. `mask` is the proof's random polynomial. Constants come first."""
+    shares, commitments = (_serialize(_share(each, recipients)) for each in (polynomial, mask))
+    challenge = _hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, shares, commitments, body)
+    response = [(challenge * secret + blind) % ORDER for secret, blind in zip(polynomial, mask, strict=True)]
+    return recipients.digest + shares + b"".join(map(_encode_scalar, (challenge, *response))) + body
+
+
+@dataclass(frozen=True, slots=True)
+class Ciphertext:
+    """A ciphertext whose proof is valid. Shares are numbered from 0, and share i is the polynomial's value at i + 1."""
+
+    recipients: Recipients
+    label: bytes
+    encrypted_shares: tuple[PublicKey, ...]
+    body: bytes
+
+    @classmethod
+    def verify(cls, data: bytes, label: bytes, recipients: Recipients) -> Ciphertext | None:
+        """Parse untrusted bytes. Return None unless they are a valid ciphertext for this label and these recipients."""
+        proof_start = DIGEST_BYTES + POINT_BYTES * len(recipients.keys)
+        body_start = proof_start + SCALAR_BYTES * (1 + recipients.threshold)
+        if len(data) < body_start or not data.startswith(recipients.digest):
+            return None
+        encoded, body = data[DIGEST_BYTES:proof_start], data[body_start:]
+        try:
+            shares = tuple(map(PublicKey, _split(encoded, POINT_BYTES)))
+            challenge, *response = _decode_scalars(data[proof_start:body_start])
+            pairs = zip(_share(response, recipients), shares, strict=True)
+            commitments = _serialize([_subtract(point, challenge, share) for point, share in pairs])
+        except ValueError:  # libsecp256k1 rejects invalid points, the scalar 0 and the point at infinity.
+            return None
+        expected = _hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, encoded, commitments, body)
+        # mutant: ciphertext_proof_unchecked
+        return cls(recipients, label, shares, body) if challenge == expected else None
+
+    def create_share(self, index: int, secret_key: bytes) -> bytes:
+        """Return decryption share `index` as point ‖ challenge ‖ response, given the 32-byte key that holds it."""
+        key, encrypted = int.from_bytes(secret_key), self.encrypted_shares[index]
+        share = _multiply(encrypted, pow(key, -1, ORDER))
+        # The nonce depends on every input of the challenge, because two challenges for one nonce would reveal the key.
+        nonce = _hash_to_scalar(Tag.PVSS_NONCE, secret_key, self._describe_share(index, share))
+        challenge = self._compute_challenge(index, share, _multiply_generator(nonce), _multiply(share, nonce))
+        return share.format() + _encode_scalar(challenge) + _encode_scalar(nonce + challenge * key)
+
+    def is_valid_share(self, index: int, data: bytes) -> bool:
+        """Return whether untrusted bytes are decryption share `index` of this ciphertext."""
+        if len(data) != SHARE_BYTES:
+            return False
+        try:
+            share, (challenge, response) = PublicKey(data[:POINT_BYTES]), _decode_scalars(data[POINT_BYTES:])
+            first = _subtract(_multiply_generator(response), challenge, self.recipients.points[index])
+            second = _subtract(_multiply(share, response), challenge, self.encrypted_shares[index])
+        except ValueError:
+            return False
+        return challenge == self._compute_challenge(index, share, first, second)
+
+    def decrypt(self, shares: Mapping[int, bytes]) -> bytes | None:
+        """Return the plaintext, or None if the sender did not encrypt the body with the shared secret.
+
+        `shares` maps indices to valid shares. The result is the same for every set of at least the threshold.
+        """
+        indices = sorted(shares)[: self.recipients.threshold]
+        terms = [_multiply(PublicKey(shares[i][:POINT_BYTES]), _compute_lagrange_weight(i, indices)) for i in indices]
+        try:
+            return _make_cipher(PublicKey.combine_keys(terms), self.label).decrypt(_NONCE, self.body, None)
+        except (InvalidTag, ValueError):  # The sum is the point at infinity if the sender chose p(0) = 0.
+            return None
+
+    def _describe_share(self, index: int, share: PublicKey) -> bytes:
+        points = (self.recipients.points[index], self.encrypted_shares[index], share)
+        return self.label + index.to_bytes(2) + _serialize(points)
+
+    def _compute_challenge(self, index: int, share: PublicKey, *commitments: PublicKey) -> int:
+        return _hash_to_scalar(Tag.PVSS_SHARE, self._describe_share(index, share), _serialize(commitments))
+
+
+def derive_public_key(secret_key: bytes) -> bytes:
+    """Return the compressed public key of a 32-byte secret key."""
+    return PrivateKey(secret_key).public_key.format()
+
+
+def _share(polynomial: Sequence[int], recipients: Recipients) -> list[PublicKey]:
+    return [_multiply(key, _evaluate(polynomial, x)) for x, key in enumerate(recipients.points, 1)]
+
+
+def _evaluate(polynomial: Sequence[int], x: int) -> int:
+    value = 0
+    for coefficient in reversed(polynomial):
+        value = value * x + coefficient
+    return value
+
+
+def _compute_lagrange_weight(index: int, indices: Sequence[int]) -> int:
+    """Return the factor of share `index` in the interpolation of p(0) from the shares `indices`."""
+    others = [other for other in indices if other != index]
+    return prod(other + 1 for other in others) * pow(prod(other - index for other in others), -1, ORDER)
+
+
+def _make_cipher(secret: PublicKey, label: bytes) -> ChaCha20Poly1305:
+    return ChaCha20Poly1305(hash_tagged(Tag.PVSS_KEY, label, secret.format()))
+
+
+def _hash_to_scalar(tag: Tag, *parts: bytes) -> int:
+    """Reduce 512 bits, which makes the bias negligible."""
+    return int.from_bytes(sha512(tag + b"".join(parts)).digest()) % ORDER
+
+
+def _multiply_generator(scalar: int) -> PublicKey:
+    return PublicKey.from_secret(_encode_scalar(scalar))
+
+
+def _multiply(point: PublicKey, scalar: int) -> PublicKey:
+    return point.multiply(_encode_scalar(scalar))
+
+
+def _subtract(minuend: PublicKey, scalar: int, point: PublicKey) -> PublicKey:
+    """Return minuend - scalar·point."""
+    return PublicKey.combine_keys([minuend, _multiply(point, -scalar)])
+
+
+def _serialize(points: Sequence[PublicKey]) -> bytes:
+    return b"".join([point.format() for point in points])
+
+
+def _encode_scalar(scalar: int) -> bytes:
+    return (scalar % ORDER).to_bytes(SCALAR_BYTES)
+
+
+def _decode_scalars(data: bytes) -> list[int]:
+    scalars = [int.from_bytes(each) for each in _split(data, SCALAR_BYTES)]
+    if max(scalars) >= ORDER:
+        raise ValueError("a scalar is not reduced")
+    return scalars
+
+
+def _split(data: bytes, size: int) -> list[bytes]:
+    return [data[start : start + size] for start in range(0, len(data), size)]

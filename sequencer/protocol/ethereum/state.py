@@ -1,0 +1,107 @@
+"""The layout of an EVM rollup in the sequencer's key-value state (A33).
+
+    a/<address>           nonce (8 bytes), balance (32 bytes) and code hash; absent for an empty account
+    s/<address>/<slot>    a storage value without leading zeros
+    c/<code hash>/<n>     the n-th 1,024 bytes of a contract's code
+    h/<number mod 256>    a recent block hash
+    head                  the latest header, in RLP
+
+Addresses, slots and hashes are in lower-case hexadecimal of fixed width. Snapshots, state sync and state proofs treat
+these keys like those of any other rollup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count, takewhile
+from typing import NamedTuple, Protocol
+
+from sequencer.protocol.ethereum.block import Header
+from sequencer.protocol.ethereum.hashing import keccak
+
+EMPTY_CODE_HASH = keccak(b"")
+CODE_CHUNK_BYTES = 1_024
+BLOCK_HASHES = 256
+HEAD_KEY = "head"
+
+
+class State(Protocol):
+    """A readable state, such as a `StateTree`, a `Journal` or a dictionary."""
+
+    def get(self, key: str, /) -> int | bytes | None: ...
+
+
+class Account(NamedTuple):
+    """An account. The defaults describe one that does not exist."""
+
+    nonce: int = 0
+    balance: int = 0
+    """In wei."""
+    code_hash: bytes = EMPTY_CODE_HASH
+
+    def to_bytes(self) -> bytes:
+        """Return the stored value. It is empty for an empty account, so that writing it deletes the key (EIP-161)."""
+        return b"" if self == EMPTY_ACCOUNT else self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
+
+
+EMPTY_ACCOUNT = Account()
+
+
+def make_account_key(address: bytes) -> str:
+    """Return the key of an account."""
+    return "a/" + address.hex()
+
+
+def make_storage_key(address: bytes, slot: int) -> str:
+    """Return the key of a storage slot."""
+    return f"s/{address.hex()}/{slot:064x}"
+
+
+def make_block_hash_key(number: int) -> str:
+    """Return the key that holds a block's hash until `BLOCK_HASHES` further blocks are sealed."""
+    return f"h/{number % BLOCK_HASHES}"
+
+
+def list_code_entries(code_hash: bytes, code: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield the keys and values that store a contract's code."""
+    for index, start in enumerate(range(0, len(code), CODE_CHUNK_BYTES)):
+        yield f"c/{code_hash.hex()}/{index}", code[start : start + CODE_CHUNK_BYTES]
+
+
+def list_account_entries(address: bytes, balance: int = 0, code: bytes = b"") -> list[tuple[str, bytes]]:
+    """Return the entries of a genesis account, which must have a balance or code. A contract starts with nonce 1."""
+    account = Account(int(bool(code)), balance, keccak(code))
+    return [(make_account_key(address), account.to_bytes()), *list_code_entries(account.code_hash, code)]
+
+
+def read_bytes(state: State, key: str) -> bytes:
+    """Return a key's value, or empty bytes if it is absent."""
+    value = state.get(key)
+    return value if isinstance(value, bytes) else b""
+
+
+def read_account(state: State, address: bytes) -> Account:
+    """Return an account."""
+    value = read_bytes(state, make_account_key(address))
+    return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else EMPTY_ACCOUNT
+
+
+def read_storage(state: State, address: bytes, slot: int) -> int:
+    """Return the value of a storage slot."""
+    return int.from_bytes(read_bytes(state, make_storage_key(address, slot)))
+
+
+def read_code(state: State, code_hash: bytes) -> bytes:
+    """Return the code with this hash."""
+    prefix = f"c/{code_hash.hex()}/"
+    return b"".join(takewhile(bool, (read_bytes(state, f"{prefix}{index}") for index in count())))
+
+
+def read_head(state: State) -> Header:
+    """Return the header of the latest sealed block."""
+    return Header.from_bytes(read_bytes(state, HEAD_KEY))
+
+
+def list_head_entries(header: Header) -> list[tuple[str, bytes]]:
+    """Return the entries that record a newly sealed block."""
+    return [(HEAD_KEY, header.to_bytes()), (make_block_hash_key(header.number), header.hash)]

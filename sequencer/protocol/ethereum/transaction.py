@@ -1,0 +1,208 @@
+"""Signed Ethereum transactions of types 0 (legacy), 1 (EIP-2930) and 2 (EIP-1559), under the Cancun rules (A29)."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from coincurve import PrivateKey
+from msgspec import Struct, structs
+
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import V_OFFSET, is_canonical, recover_address, sign_digest, to_address
+
+LEGACY, ACCESS_LIST, DYNAMIC_FEE = 0, 1, 2
+ADDRESS_BYTES = 20
+MAX_INITCODE_BYTES = 49_152
+MAX_NONCE = 2**64 - 2
+_FIELD_COUNTS = {LEGACY: 9, ACCESS_LIST: 11, DYNAMIC_FEE: 12}
+
+AccessList: TypeAlias = tuple[tuple[bytes, tuple[bytes, ...]], ...]
+"""20-byte addresses, each with 32-byte storage keys."""
+
+
+class InvalidTransactionError(ValueError):
+    """A transaction cannot be included. The message starts with geth's wording, which client libraries match."""
+
+
+class Transaction(Struct, frozen=True, kw_only=True):
+    """A transaction with its sender. One that is only simulated or not yet signed has no `raw` and no `hash`."""
+
+    type: int = DYNAMIC_FEE
+    chain_id: int | None = None
+    """None for a legacy transaction without replay protection (EIP-155)."""
+    sender: bytes = bytes(ADDRESS_BYTES)
+    nonce: int = 0
+    max_priority_fee_per_gas: int = 0
+    max_fee_per_gas: int = 0
+    """In wei. For types 0 and 1, both fee fields hold the gas price."""
+    gas: int
+    to: bytes = b""
+    """Empty for a contract creation."""
+    value: int = 0
+    data: bytes = b""
+    access_list: AccessList = ()
+    v: int = 0
+    """As encoded: the y parity, which for a legacy transaction also includes the chain id."""
+    r: int = 0
+    s: int = 0
+    raw: bytes = b""
+    hash: bytes = b""
+
+    @property
+    def intrinsic_gas(self) -> int:
+        """The gas that is charged before any code runs."""
+        gas = 21_000 + 16 * len(self.data) - 12 * self.data.count(0)
+        for _, keys in self.access_list:
+            gas += 2_400 + 1_900 * len(keys)
+        return gas if self.to else gas + 32_000 + 2 * ((len(self.data) + 31) // 32)
+
+    @property
+    def created_address(self) -> bytes | None:
+        """The address of the contract that the transaction creates, if it has no recipient."""
+        return None if self.to else keccak(rlp.encode((self.sender, self.nonce)))[-ADDRESS_BYTES:]
+
+    def get_gas_price(self, base_fee: int) -> int:
+        """Return the wei that the sender pays per unit of gas."""
+        return min(self.max_fee_per_gas, base_fee + self.max_priority_fee_per_gas)
+
+
+def decode_transaction(raw: bytes, sender: bytes | None = None) -> Transaction:
+    """Decode a transaction, recover its sender and check everything that does not depend on a chain.
+
+    Args:
+        raw: Untrusted bytes, as passed to `eth_sendRawTransaction`.
+        sender: The sender if it is already known, which skips the recovery.
+
+    Raises:
+        InvalidTransactionError: The transaction is malformed or invalid on every chain.
+    """
+    try:
+        transaction = _parse(raw)
+    except rlp.RlpError as error:
+        raise InvalidTransactionError(f"rlp: {error}") from None
+    check_transaction(transaction)
+    return structs.replace(transaction, sender=sender or _recover_sender(transaction))
+
+
+def check_transaction(transaction: Transaction) -> None:
+    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the Cancun rules."""
+    if not transaction.to and len(transaction.data) > MAX_INITCODE_BYTES:
+        size = len(transaction.data)
+        raise InvalidTransactionError(f"max initcode size exceeded: code size {size}, limit {MAX_INITCODE_BYTES}")
+    if transaction.max_priority_fee_per_gas > transaction.max_fee_per_gas:
+        raise InvalidTransactionError("max priority fee per gas higher than max fee per gas")
+    if transaction.nonce > MAX_NONCE:
+        raise InvalidTransactionError("nonce has max value")
+    if transaction.gas < (needed := transaction.intrinsic_gas):
+        raise InvalidTransactionError(f"intrinsic gas too low: gas {transaction.gas}, minimum needed {needed}")
+
+
+def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:
+    """Return the transaction signed with a 32-byte secp256k1 key. Its fields are not checked."""
+    signature = sign_digest(private_key, _compute_signing_hash(transaction))
+    r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
+    v = signature[64] - V_OFFSET + _get_v_base(transaction)
+    raw = _wrap(transaction.type, [*_list_fields(transaction), v, r, s])
+    return structs.replace(transaction, sender=get_address(private_key), v=v, r=r, s=s, raw=raw, hash=keccak(raw))
+
+
+def get_address(private_key: bytes) -> bytes:
+    """Return the 20-byte address of a secp256k1 key."""
+    return to_address(PrivateKey(private_key).public_key)
+
+
+def _parse(raw: bytes) -> Transaction:
+    is_typed = bool(raw) and raw[0] < 0x80
+    if is_typed and raw[0] not in (ACCESS_LIST, DYNAMIC_FEE):
+        raise InvalidTransactionError(f"transaction type not supported: type {raw[0]}; use type 0, 1 or 2")
+    kind, fields = (raw[0], rlp.decode(raw[1:])) if is_typed else (LEGACY, rlp.decode(raw))
+    if not isinstance(fields, list) or len(fields) != _FIELD_COUNTS[kind]:
+        raise rlp.RlpError(f"a transaction of type {kind} must be a list of {_FIELD_COUNTS[kind]} elements")
+    values = iter(fields)
+    chain_id = _parse_integer(next(values), "chainId") if is_typed else None
+    nonce = _parse_integer(next(values), "nonce", 8)
+    tip = _parse_integer(next(values), "maxPriorityFeePerGas" if kind == DYNAMIC_FEE else "gasPrice")
+    max_fee = _parse_integer(next(values), "maxFeePerGas") if kind == DYNAMIC_FEE else tip
+    gas, to = _parse_integer(next(values), "gas", 8), _parse_bytes(next(values), "to", 0, ADDRESS_BYTES)
+    value, data = _parse_integer(next(values), "value"), _parse_bytes(next(values), "data")
+    access_list = _parse_access_list(next(values)) if is_typed else ()
+    v, r, s = (_parse_integer(next(values), name) for name in "vrs")
+    return Transaction(
+        type=kind,
+        chain_id=(v - 35) // 2 if not is_typed and v >= 35 else chain_id,
+        nonce=nonce,
+        max_priority_fee_per_gas=tip,
+        max_fee_per_gas=max_fee,
+        gas=gas,
+        to=to,
+        value=value,
+        data=data,
+        access_list=access_list,
+        v=v,
+        r=r,
+        s=s,
+        raw=raw,
+        hash=keccak(raw),
+    )
+
+
+def _parse_bytes(value: rlp.Decoded, name: str, *lengths: int) -> bytes:
+    if not isinstance(value, bytes):
+        raise rlp.RlpError(f"{name} must be a string, not a list")
+    if lengths and len(value) not in lengths:
+        raise rlp.RlpError(f"{name} must have {lengths[-1]} bytes, not {len(value)}")
+    return value
+
+
+def _parse_integer(value: rlp.Decoded, name: str, max_bytes: int = 32) -> int:
+    if not isinstance(value, bytes) or len(value) > max_bytes or value.startswith(b"\0"):
+        raise rlp.RlpError(f"{name} must be an integer of at most {max_bytes} bytes without leading zeros")
+    return int.from_bytes(value)
+
+
+def _parse_access_list(value: rlp.Decoded) -> AccessList:
+    if not isinstance(value, list):
+        raise rlp.RlpError("accessList must be a list")
+    entries = []
+    for entry in value:
+        if not isinstance(entry, list) or len(entry) != 2 or not isinstance(entry[1], list):
+            raise rlp.RlpError("an accessList entry must be [address, [storage keys]]")
+        keys = tuple([_parse_bytes(key, "a storage key", 32) for key in entry[1]])
+        entries.append((_parse_bytes(entry[0], "an accessList address", ADDRESS_BYTES), keys))
+    return tuple(entries)
+
+
+def _list_fields(transaction: Transaction) -> list[rlp.Encodable]:
+    """Return the encoded fields that precede the signature."""
+    tip = [transaction.max_priority_fee_per_gas] if transaction.type == DYNAMIC_FEE else []
+    fields: list[rlp.Encodable] = [transaction.nonce, *tip, transaction.max_fee_per_gas, transaction.gas]
+    fields += [transaction.to, transaction.value, transaction.data]
+    return fields if transaction.type == LEGACY else [transaction.chain_id or 0, *fields, transaction.access_list]
+
+
+def _wrap(kind: int, fields: list[rlp.Encodable]) -> bytes:
+    return rlp.encode(fields) if kind == LEGACY else bytes((kind,)) + rlp.encode(fields)
+
+
+def _compute_signing_hash(transaction: Transaction) -> bytes:
+    fields = _list_fields(transaction)
+    if transaction.type == LEGACY and transaction.chain_id is not None:
+        fields += [transaction.chain_id, 0, 0]
+    return keccak(_wrap(transaction.type, fields))
+
+
+def _get_v_base(transaction: Transaction) -> int:
+    if transaction.type != LEGACY:
+        return 0
+    return 27 if transaction.chain_id is None else 35 + 2 * transaction.chain_id
+
+
+def _recover_sender(transaction: Transaction) -> bytes:
+    parity, r, s = transaction.v - _get_v_base(transaction), transaction.r, transaction.s
+    if parity not in (0, 1) or not is_canonical(r, s):
+        raise InvalidTransactionError("invalid sender: invalid transaction v, r, s values")
+    signature = r.to_bytes(32) + s.to_bytes(32) + bytes((V_OFFSET + parity,))
+    if (sender := recover_address(_compute_signing_hash(transaction), signature)) is None:
+        raise InvalidTransactionError("invalid sender: the signature matches no public key")
+    return sender

@@ -1,0 +1,325 @@
+"""Effects, the actions that the replica requests from its host, which is a real node or the simulator.
+
+The replica is the deterministic core of a node and performs no I/O. It returns a tuple of effects for each event. Their
+order matters: anything that follows a `Persist*` effect may leave the node only after that write is durable. `Store*`
+and `SaveSnapshot` write data that can be recovered, so nothing waits for them. An effect with a `request` id and the
+event that responds to it carry the same id.
+
+A commitment holds the Merkle roots that result from executing a block. Executors are dedicated nodes that run an
+external rollup in place of the validators.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from typing import SupportsBytes, TypeAlias, TypeVar
+
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange, Membership
+from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.snapshot import SnapshotManifest
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.host.execution_api import ClientCall
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorId, ValidatorIndex
+from sequencer.protocol.results.claims import EpochClaims
+from sequencer.protocol.results.executed import ExecutedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class Send:
+    """Send a message to one peer. It is lost if the peer is disconnected."""
+
+    peer: ValidatorId
+    """The components of one epoch use an index here, which the replica replaces with the id."""
+    message: PeerMessage
+
+
+@dataclass(frozen=True, slots=True)
+class Broadcast:
+    """Send a message to every connected validator."""
+
+    message: PeerMessage
+
+
+@dataclass(frozen=True, slots=True)
+class PersistVote:
+    """Append a record to the vote log, so that the validator cannot equivocate after a restart (V10, V11, V12)."""
+
+    record: VoteRecord
+    header: BlockHeader | None = None
+    """The proposed or notarized header. It is logged so that it survives a restart of all validators (R1)."""
+    certificates: tuple[Certificate, ...] = ()
+    """The notarizations and nullifications that justify the vote and are not yet logged.
+
+    After a restart of all validators, the logged votes alone might not suffice to rebuild them (R1, F5).
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class PersistBatch:
+    """Write a batch durably to the block store (L1, L4)."""
+
+    batch: Batch
+
+
+@dataclass(frozen=True, slots=True)
+class PersistBlock:
+    """Write a finalized block durably, together with any of its batches that are not yet stored."""
+
+    block: FinalizedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class PersistClaims:
+    """Write a closing block's claims durably, no later than the block itself, and prune older ones (S9)."""
+
+    claims: EpochClaims
+    payable: range
+    """The epochs whose claims the L1 contract pays now or may pay later."""
+
+
+@dataclass(frozen=True, slots=True)
+class PersistEpochChange:
+    """Write the proof of an epoch's end durably. Proofs arrive in order of epoch and are never pruned (E5)."""
+
+    change: EpochChange
+
+
+@dataclass(frozen=True, slots=True)
+class PersistEpoch:
+    """Make all earlier writes durable, and only then start the vote log of this epoch, before any later write (E5).
+
+    The new log omits the records of earlier epochs, except those of a rollback. The validator never signs in these
+    epochs again, so the proof of their end must not be lost. A log of this or a later epoch stays as it is.
+    """
+
+    epoch: Epoch
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateMembership:
+    """Connect to these validators and disconnect from all others. `Replica.membership` has the initial value (E6)."""
+
+    membership: Membership
+
+
+@dataclass(frozen=True, slots=True)
+class StoreExecution:
+    """Index the result of executing a block and notify subscribers."""
+
+    block: ExecutedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class StoreCommitmentCertificate:
+    """Store a commitment certificate and notify subscribers."""
+
+    certificate: CommitmentCertificate
+
+
+@dataclass(frozen=True, slots=True)
+class StoreEvidence:
+    """Store verified evidence. Losing it in a crash is acceptable, because peers also store it (X1-X7)."""
+
+    evidence: Evidence
+
+
+@dataclass(frozen=True, slots=True)
+class SaveSnapshot:
+    """Store the execution state after the block `header`. Older snapshots may then be pruned."""
+
+    header: BlockHeader
+    snapshot: SupportsBytes
+    """An immutable capture of the state. Converting it to bytes is slow, and any thread may do so at any time."""
+    commitment: Commitment
+    """The commitment of that block, whose roots the snapshot matches."""
+
+
+@dataclass(frozen=True, slots=True)
+class InstallSnapshot:
+    """Atomically and durably store a downloaded snapshot and its certificate (R2).
+
+    Later effects wait for it as for a `Persist*` effect. The response is `SnapshotInstalled`, which follows once all
+    earlier writes are durable.
+    """
+
+    manifest: SnapshotManifest
+    snapshot: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class CheckItems:
+    """Run `check_items` in the background. The response is `ItemsChecked`."""
+
+    request: int
+    items: tuple[bytes, ...]
+    is_batch: bool = False
+    """Whether the items are already in a batch. Such checks take priority over those of new transactions."""
+
+
+@dataclass(frozen=True, slots=True)
+class LoadBlocks:
+    """Read stored blocks. The response is `BlocksLoaded`."""
+
+    request: int
+    from_height: Height
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class LoadBatches:
+    """Read the batch `tip_digest` at `high` and its ancestors down to `low`. The response is `BatchesLoaded` (L6)."""
+
+    request: int
+    lane: ValidatorIndex
+    tip_digest: Digest
+    low: Position
+    high: Position
+
+
+@dataclass(frozen=True, slots=True)
+class LoadEpochChanges:
+    """Read the proofs from epoch `first` on that fit one message. The response is `EpochChangesLoaded`."""
+
+    request: int
+    first: Epoch
+
+
+@dataclass(frozen=True, slots=True)
+class LoadSnapshot:
+    """Find the newest certified snapshot above a height. The response is `SnapshotLoaded` (R2)."""
+
+    request: int
+    above: Height
+
+
+@dataclass(frozen=True, slots=True)
+class LoadSnapshotChunk:
+    """Read one chunk of a stored snapshot. The response is `SnapshotChunkLoaded` (R2)."""
+
+    request: int
+    height: Height
+    index: int
+
+
+@dataclass(frozen=True, slots=True)
+class PublishItems:
+    """Gossip encoded items so that other validators can include them."""
+
+    items: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PublishExecutorVotes:
+    """Gossip this executor's signed attestations to validators and other executors (A14)."""
+
+    votes: tuple[ExecutorVote, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class CallClient:
+    """Call the executor's execution client. The response is `ClientResponded`, and no other call precedes it (A37)."""
+
+    call: ClientCall
+
+
+class SubmissionStatus(enum.Enum):
+    """The immediate status of a submitted item. It is advisory, and only a receipt proves inclusion (O5)."""
+
+    ACCEPTED = "accepted"
+    """The item is in a batch that has been stored durably and sent to peers."""
+    HELD = "held"
+    """The item is waiting for the payer's preceding bundle, for capacity, or for another validator to include it."""
+    REJECTED = "rejected"
+
+
+@dataclass(frozen=True, slots=True)
+class SubmissionResult:
+    """The response to the client for one submitted item."""
+
+    status: SubmissionStatus
+    item_id: Digest
+    """All zeros if the node was too busy to decode the item."""
+    rejection: Rejection | None = None
+    retry_after_ms: int = 0
+    """How long the client should wait before it retries after `QUEUE_FULL`."""
+    is_known: bool = False
+    """Whether the mempool already had the item."""
+
+
+@dataclass(frozen=True, slots=True)
+class RespondToSubmission:
+    """Respond to `ItemsSubmitted` with one result per item, in order."""
+
+    request: int
+    submissions: tuple[SubmissionResult, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Continue:
+    """Enqueue a `Continued` event. The replica uses this to let other events interrupt a long execution."""
+
+
+@dataclass(frozen=True, slots=True)
+class BanPeer:
+    """Disconnect a peer that violated the protocol, and reject its connections for 60 seconds."""
+
+    peer: ValidatorId
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class RaiseAlarm:
+    """Durably record and report a safety violation. The replica has stopped signing (C2, E2)."""
+
+    reason: str
+
+
+Effect: TypeAlias = (
+    Send
+    | Broadcast
+    | PersistVote
+    | PersistBatch
+    | PersistBlock
+    | PersistClaims
+    | PersistEpochChange
+    | PersistEpoch
+    | UpdateMembership
+    | StoreExecution
+    | StoreCommitmentCertificate
+    | StoreEvidence
+    | SaveSnapshot
+    | InstallSnapshot
+    | CheckItems
+    | LoadBlocks
+    | LoadBatches
+    | LoadEpochChanges
+    | LoadSnapshot
+    | LoadSnapshotChunk
+    | PublishItems
+    | PublishExecutorVotes
+    | CallClient
+    | RespondToSubmission
+    | Continue
+    | BanPeer
+    | RaiseAlarm
+)
+
+_T = TypeVar("_T")
+
+
+class OutputQueue(list[_T]):
+    """A list that a component appends results to and the replica's step loop drains."""
+
+    def drain(self) -> list[_T]:
+        """Remove and return all entries, oldest first."""
+        entries = self.copy()
+        self.clear()
+        return entries

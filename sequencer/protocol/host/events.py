@@ -1,0 +1,236 @@
+"""Events, the inputs of the replica, which is the deterministic core of a node.
+
+The host (a real node or the simulator) passes them to `Replica.handle` one at a time and performs the effects that it
+returns. An event that responds to an effect repeats that effect's `request` id.
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.snapshot import SnapshotManifest
+from sequencer.protocol.host.execution_api import ClientCall, ClientResult
+from sequencer.protocol.host.peer_messages import (
+    MAX_MESSAGE_BYTES,
+    Batches,
+    EpochChanges,
+    EvidenceMessage,
+    PeerMessage,
+    SnapshotChunk,
+    SyncResponse,
+)
+from sequencer.protocol.host.recovery import RecoveredState
+from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.inbox import Segment
+from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
+from sequencer.protocol.primitives import Height, ValidatorId
+from sequencer.protocol.private_keys import PrivateKeys
+
+
+@dataclass(frozen=True, slots=True)
+class PeerConnected:
+    """Both channels to a peer are open. Messages sent before this event may have been lost (G4)."""
+
+    peer: ValidatorId
+
+
+@dataclass(frozen=True, slots=True)
+class PeerDisconnected:
+    """A channel to a peer has closed. Any number of the most recent messages may have been lost (G4)."""
+
+    peer: ValidatorId
+
+
+@dataclass(frozen=True, slots=True)
+class MessageReceived:
+    """An authenticated peer sent a well-formed message, whose signatures are not yet verified (G4)."""
+
+    peer: ValidatorId
+    message: PeerMessage
+
+
+@dataclass(frozen=True, slots=True)
+class ItemsSubmitted:
+    """A client submitted encoded items. The response is the effect `RespondToSubmission`."""
+
+    request: int
+    """A positive id that is unique among the outstanding submissions."""
+    items: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ItemsGossiped:
+    """Encoded items arrived by gossip."""
+
+    items: tuple[bytes, ...]
+    checked: Mapping[bytes, CheckedItem] = field(default_factory=dict)
+    """The results of the checks that the driver has run before forwarding the items. They are not repeated."""
+
+
+@dataclass(frozen=True, slots=True)
+class ItemsChecked:
+    """The response to `CheckItems`, with one result per item, in order."""
+
+    request: int
+    results: tuple[CheckedItem, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class BlocksLoaded:
+    """The response to `LoadBlocks`, with zero or more consecutive blocks."""
+
+    request: int
+    blocks: tuple[FinalizedBlock, ...]
+    commitment: CommitmentCertificate | None
+    oldest: Height = 0
+    """The lowest stored height, or 0 if no block is stored."""
+    newest: Height = 0
+    """The highest stored height, or 0 if no block is stored."""
+    epoch_change: EpochChange | None = None
+    """The stored proof for the last block, if that closes its epoch. The blocks never continue past a closing one."""
+
+
+@dataclass(frozen=True, slots=True)
+class EpochChangesLoaded:
+    """The response to `LoadEpochChanges`, in order of epoch."""
+
+    request: int
+    changes: tuple[EpochChange, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class KeysAdded:
+    """The operator has provided further keys, which the node uses from the next epoch that names them (K2)."""
+
+    keys: PrivateKeys
+
+
+@dataclass(frozen=True, slots=True)
+class BatchesLoaded:
+    """The response to `LoadBatches`, newest first. It ends at the first batch that is not stored."""
+
+    request: int
+    batches: tuple[Batch, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotLoaded:
+    """The response to `LoadSnapshot`."""
+
+    request: int
+    oldest: Height
+    """The lowest stored height, or 0 if no block is stored."""
+    newest: Height
+    """The highest stored height, or 0 if no block is stored."""
+    manifest: SnapshotManifest | None
+    """None if there is no certified snapshot above the requested height."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotChunkLoaded:
+    """The response to `LoadSnapshotChunk`."""
+
+    request: int
+    height: Height
+    index: int
+    data: bytes
+    """Empty if the snapshot has been pruned."""
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotInstalled:
+    """The response to `InstallSnapshot`. The replica restarts from the store's new contents (R1, R2)."""
+
+    recovery: RecoveredState
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorVotesReceived:
+    """Executor votes arrived by gossip. They are well-formed, but the replica must verify their signatures (A14)."""
+
+    votes: tuple[ExecutorVote, ...]
+    """The contents of one gossip message, which has at most 64 KiB."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClientResponded:
+    """The response to `CallClient`, or an error that the host noticed between calls (A37)."""
+
+    call: ClientCall | None
+    """None for such an error."""
+    result: ClientResult
+
+
+@dataclass(frozen=True, slots=True)
+class L1EntriesFinalized:
+    """The host has read inbox entries in a finalized L1 block (B4).
+
+    The replica keeps only what continues `Replica.inbox.position` and fits, so the host must offer the rest again.
+    """
+
+    block: Segment
+    """Valid entries that extend to the block's last one, and start at its first one or at that position."""
+
+
+@dataclass(frozen=True, slots=True)
+class L1FinalityViolated:
+    """The host has seen a finalized L1 block change. The replica stops signing segments (B7)."""
+
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class TimerFired:
+    """The time that the replica requested through `get_timer` has been reached."""
+
+
+@dataclass(frozen=True, slots=True)
+class Continued:
+    """The response to `Continue`. The replica executes the next slice of its backlog."""
+
+
+Event: TypeAlias = (
+    PeerConnected
+    | PeerDisconnected
+    | MessageReceived
+    | ItemsSubmitted
+    | ItemsGossiped
+    | ItemsChecked
+    | BlocksLoaded
+    | BatchesLoaded
+    | EpochChangesLoaded
+    | KeysAdded
+    | SnapshotLoaded
+    | SnapshotChunkLoaded
+    | SnapshotInstalled
+    | ExecutorVotesReceived
+    | ClientResponded
+    | L1EntriesFinalized
+    | L1FinalityViolated
+    | TimerFired
+    | Continued
+)
+
+
+def estimate_bulk_bytes(event: Event) -> int:
+    """Return an upper bound on the bulk payload of an event from a peer or client, or 0 if it has none."""
+    match event:
+        case MessageReceived(_, Batch() as batch):
+            return len(batch.payload)
+        case MessageReceived(_, Batches() | SyncResponse() | SnapshotChunk() | EpochChanges() | EvidenceMessage()):
+            return MAX_MESSAGE_BYTES
+        case L1EntriesFinalized(block):
+            return sum(map(len, block.entries))
+        case ItemsGossiped(_, checked) if checked:
+            return sum(estimate_decoded_bytes(item, result) for item, result in checked.items())
+        case ItemsSubmitted(_, items) | ItemsGossiped(items):
+            return sum(map(len, items))
+    return 0

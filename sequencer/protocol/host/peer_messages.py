@@ -1,0 +1,386 @@
+"""The messages that nodes exchange, with their numbers, channels and size limits (specs/messages.md).
+
+A message is encoded as [number, body]. Small consensus messages use the votes channel and bulk transfers use the data
+channel, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
+A lane is one validator's chain of batches, and a position is an index in that chain.
+
+A commitment holds the Merkle roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta, Raw
+
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.evidence import Evidence, SignedDigest, decode_evidence, encode_evidence
+from sequencer.protocol.chain.l1 import L1Vote
+from sequencer.protocol.chain.snapshot import SNAPSHOT_CHUNK_BYTES, SnapshotManifest
+from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.codec import U16, U32, WireStruct, check_size, decode, encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
+from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
+from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
+
+PROTOCOL_VERSION = 7
+MAX_MESSAGE_BYTES = 4 << 20
+MAX_VOTES_MESSAGE_BYTES = 1 << 20
+MAX_FIXED_SIZE_MESSAGE_BYTES = 256
+MAX_SHARES_MESSAGE_BYTES = MAX_FIXED_SIZE_MESSAGE_BYTES + MAX_BLOCK_SHARE_BYTES
+MAX_HELLO_CERTIFICATES = 64
+MAX_HELLO_VOTES = 64
+MAX_HEADERS_PER_RESPONSE = 64
+MAX_CERTIFICATES_PER_RESPONSE = 64
+"""Limit on the certificates above the finalized view that one `GetCertificates` returns (P3)."""
+MAX_BATCHES_PER_RESPONSE = 16
+MAX_EPOCH_CHANGES_PER_RESPONSE = 32
+MAX_SYNC_BLOCKS = 32
+"""Limit on the blocks that a `SyncResponse` carries with their batches."""
+MAX_SYNC_HEADERS = 512
+"""Limit on the consecutive blocks that it carries as headers only, in order to reach a finalization."""
+
+
+class Channel(enum.Enum):
+    """One of the two independent, ordered streams between a pair of nodes."""
+
+    VOTES = "votes"
+    DATA = "data"
+
+
+class HaveEntry(WireStruct, frozen=True):
+    """Reports that the sender stores `lane` from its finalized position up to the batch `digest` at `position`."""
+
+    lane: ValidatorIndex
+    position: Position
+    digest: Digest
+
+
+class Have(WireStruct, frozen=True):
+    """An unsigned, cumulative acknowledgement of the batches that the sender has stored durably (L4)."""
+
+    entries: Annotated[tuple[HaveEntry, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+    delivered: Annotated[tuple[Position, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+    """The sender's finalized position in each lane. Lane owners use it for flow control (L2b, L3)."""
+    late: Annotated[tuple[ValidatorIndex, ...], Meta(max_length=MAX_COMMITTEE_SIZE)] = ()
+    """The lanes whose batches have delayed the sender's vote since its previous HAVE (L8)."""
+    epoch: Epoch = 0
+
+    def validate(self) -> None:
+        if any(left >= right for left, right in pairwise(self.late)):
+            raise DecodeError("late", "must be strictly ascending")
+
+
+class Hello(WireStruct, frozen=True):
+    """The first message on the votes channel, and again in each epoch. It replaces lost messages (F5, E6)."""
+
+    version: U16
+    chain_id: Digest
+    epoch: Epoch
+    view: View
+    finalized_height: Height
+    finalized_view: View
+    finalized_digest: Digest
+    certificates: Annotated[tuple[Certificate, ...], Meta(max_length=MAX_HELLO_CERTIFICATES)]
+    """The latest finalization, if any, followed by the newest notarizations and nullifications above it."""
+    votes: Annotated[tuple[Vote, ...], Meta(max_length=MAX_HELLO_VOTES)]
+    """The sender's own votes above the finalized view."""
+    have: Have
+    newest_epoch: Epoch = 0
+    """The newest epoch whose committee the sender knows. It exceeds `epoch` while the sender catches up."""
+
+
+class GetBlockHeaders(WireStruct, frozen=True):
+    """Requests the header `digest` and up to `count` - 1 of its ancestors (C4)."""
+
+    digest: Digest
+    count: Annotated[int, Meta(ge=0, le=MAX_HEADERS_PER_RESPONSE)]
+
+
+class BlockHeaders(WireStruct, frozen=True):
+    """The response to `GetBlockHeaders`, newest first."""
+
+    headers: Annotated[tuple[BlockHeader, ...], Meta(max_length=MAX_HEADERS_PER_RESPONSE)]
+
+
+class GetCertificates(WireStruct, frozen=True):
+    """Requests the certificates needed to advance from view `low` (P3).
+
+    The peer sends its newest finalization at or above `low`, then its lowest notarizations and nullifications up to
+    `high`, each as a separate message.
+    """
+
+    low: View
+    high: View
+    epoch: Epoch = 0
+
+    def validate(self) -> None:
+        if not 1 <= self.low <= self.high:
+            raise DecodeError("high", "must satisfy 1 <= low <= high")
+
+
+class GetBatches(WireStruct, frozen=True):
+    """Requests the batch `tip_digest` at position `high` of `lane`, and its ancestors down to `low` (L6)."""
+
+    lane: ValidatorIndex
+    tip_digest: Digest
+    low: Position
+    high: Position
+    epoch: Epoch = 0
+
+    def validate(self) -> None:
+        if not 1 <= self.low <= self.high < self.low + MAX_BATCHES_PER_RESPONSE:
+            raise DecodeError("high", f"must satisfy 1 <= low <= high < low + {MAX_BATCHES_PER_RESPONSE}")
+
+
+class Batches(WireStruct, frozen=True):
+    """The response to `GetBatches`, newest first."""
+
+    lane: ValidatorIndex
+    batches: Annotated[tuple[Batch, ...], Meta(max_length=MAX_BATCHES_PER_RESPONSE)]
+
+
+class DecryptionShares(WireStruct, frozen=True):
+    """The sender's own decryption shares for the finalized block at `height` (H7)."""
+
+    epoch: Epoch
+    height: Height
+    shares: Annotated[bytes, Meta(max_length=MAX_BLOCK_SHARE_BYTES)]
+    """As in `ValidatorShares`."""
+
+
+class BlockShares(WireStruct, frozen=True):
+    """The decryption shares with which the sender executed the block at `height` (H10)."""
+
+    height: Height
+    shares: Annotated[tuple[ValidatorShares, ...], Meta(max_length=MAX_COMMITTEE_SIZE)]
+
+
+class SyncRequest(WireStruct, frozen=True):
+    """Requests up to `count` finalized blocks, starting at `from_height` (R2)."""
+
+    from_height: Height
+    count: Annotated[int, Meta(ge=0, le=MAX_SYNC_BLOCKS)]
+
+
+class SyncResponse(WireStruct, frozen=True):
+    """The response to `SyncRequest` (R2)."""
+
+    blocks: Annotated[tuple[FinalizedBlock, ...], Meta(max_length=MAX_SYNC_HEADERS + 1)]
+    """Consecutive blocks, of which the last carries a finalization. Empty if the sender has no such blocks.
+
+    If the next finalization is more than `MAX_SYNC_HEADERS` blocks away, its block comes last, after a gap.
+    """
+    commitment: CommitmentCertificate | None
+    """The newest certificate at or below the last block, against which the receiver checks its own execution."""
+    oldest: Height = 0
+    """The lowest height that the sender stores, or 0 if unspecified. A node that is further behind needs a snapshot."""
+    newest: Height = 0
+    """The highest height that the sender stores, or 0 if unspecified."""
+    epoch_change: EpochChange | None = None
+    """If the last block closes its epoch, this can replace its finalization. No response continues past it (E6)."""
+    first_shares: BlockShares | None = None
+    """The shares of the first requested block, if `blocks` is empty or has only headers. They need no finalization."""
+
+
+class GetEpochChanges(WireStruct, frozen=True):
+    """Requests the proofs that the epoch `first` and the following ones have ended (E6)."""
+
+    first: Epoch
+
+
+class EpochChanges(WireStruct, frozen=True):
+    """The response to `GetEpochChanges`, in order of epoch. It is empty if the sender has no such proof."""
+
+    changes: Annotated[tuple[EpochChange, ...], Meta(max_length=MAX_EPOCH_CHANGES_PER_RESPONSE)]
+
+
+class GetSnapshot(WireStruct, frozen=True):
+    """Requests the manifest of the newest certified snapshot above a height (R2)."""
+
+    above: Height
+
+
+class SnapshotOffer(WireStruct, frozen=True):
+    """The response to `GetSnapshot`, with the range of blocks that the sender stores (0 if it has none)."""
+
+    oldest: Height
+    newest: Height
+    manifest: SnapshotManifest | None
+
+
+class GetSnapshotChunk(WireStruct, frozen=True):
+    """Requests one chunk of the snapshot at `height` (R2)."""
+
+    height: Height
+    index: U32
+
+
+class SnapshotChunk(WireStruct, frozen=True):
+    """The response to `GetSnapshotChunk`. `data` is empty if the sender no longer has the snapshot."""
+
+    height: Height
+    index: U32
+    data: Annotated[bytes, Meta(max_length=SNAPSHOT_CHUNK_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class EvidenceMessage:
+    """Evidence against a validator, sent in its file format. The receiver verifies it before storing it (X1-X7)."""
+
+    evidence: Evidence
+
+
+PeerMessage: TypeAlias = (
+    Hello
+    | Have
+    | Proposal
+    | Vote
+    | Certificate
+    | GetBlockHeaders
+    | GetCertificates
+    | BlockHeaders
+    | CommitmentVote
+    | CommitmentCertificate
+    | Batch
+    | GetBatches
+    | Batches
+    | SyncRequest
+    | SyncResponse
+    | GetSnapshot
+    | SnapshotOffer
+    | GetSnapshotChunk
+    | SnapshotChunk
+    | EvidenceMessage
+    | SignedDigest
+    | GetEpochChanges
+    | EpochChanges
+    | L1Vote
+    | SegmentVote
+    | DecryptionShares
+)
+
+MESSAGE_TYPES: tuple[tuple[int, type, Channel], ...] = (
+    (1, Hello, Channel.VOTES),
+    (2, Have, Channel.VOTES),
+    (3, Proposal, Channel.VOTES),
+    (4, Vote, Channel.VOTES),
+    (5, Certificate, Channel.VOTES),
+    (6, GetBlockHeaders, Channel.VOTES),
+    (7, BlockHeaders, Channel.VOTES),
+    (8, CommitmentVote, Channel.VOTES),
+    (9, CommitmentCertificate, Channel.VOTES),
+    (10, Batch, Channel.DATA),
+    (11, GetBatches, Channel.DATA),
+    (12, Batches, Channel.DATA),
+    (13, SyncRequest, Channel.DATA),
+    (14, SyncResponse, Channel.DATA),
+    (15, GetSnapshot, Channel.DATA),
+    (16, SnapshotOffer, Channel.DATA),
+    (17, GetSnapshotChunk, Channel.DATA),
+    (18, SnapshotChunk, Channel.DATA),
+    (20, EvidenceMessage, Channel.DATA),
+    (21, SignedDigest, Channel.VOTES),
+    (22, GetCertificates, Channel.VOTES),
+    (23, GetEpochChanges, Channel.DATA),
+    (24, EpochChanges, Channel.DATA),
+    (25, L1Vote, Channel.VOTES),
+    (26, SegmentVote, Channel.VOTES),
+    (27, DecryptionShares, Channel.VOTES),
+)
+FIXED_SIZE_TYPES = frozenset(
+    [
+        GetBlockHeaders,
+        GetCertificates,
+        GetBatches,
+        SyncRequest,
+        GetSnapshot,
+        GetSnapshotChunk,
+        CommitmentVote,
+        GetEpochChanges,
+        L1Vote,
+        SegmentVote,
+    ]
+)
+"""Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
+
+_TYPES_WITH_EPOCH = frozenset(
+    [
+        Vote,
+        Have,
+        Certificate,
+        CommitmentVote,
+        CommitmentCertificate,
+        GetCertificates,
+        GetBatches,
+        SignedDigest,
+        L1Vote,
+        SegmentVote,
+        DecryptionShares,
+    ]
+)
+_SIZE_LIMITS: dict[type | None, int] = {
+    **dict.fromkeys(FIXED_SIZE_TYPES, MAX_FIXED_SIZE_MESSAGE_BYTES),
+    DecryptionShares: MAX_SHARES_MESSAGE_BYTES,
+}
+MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
+_CHANNELS = {kind: channel for _, kind, channel in MESSAGE_TYPES}
+# 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
+_TYPES_BY_PREFIX = {bytes((0x92, number)): kind for number, kind, _ in MESSAGE_TYPES}
+
+
+def get_channel(message: PeerMessage) -> Channel:
+    """Return the channel on which the message must be sent."""
+    return _CHANNELS[type(message)]
+
+
+def get_message_epoch(message: PeerMessage) -> Epoch | None:
+    """Return the epoch to which a message of consensus or of the lanes belongs, or None if it suits any (E6)."""
+    if type(message) in _TYPES_WITH_EPOCH:
+        epoch: Epoch = message.epoch  # type: ignore[union-attr] # The set lookup is faster than isinstance.
+        return epoch
+    if isinstance(message, Batch | Proposal):
+        return message.header.epoch
+    if isinstance(message, Batches):
+        return message.batches[0].header.epoch if message.batches else None
+    if isinstance(message, BlockHeaders):
+        return message.headers[0].epoch if message.headers else None
+    return None
+
+
+def peek_message_type(data: bytes) -> type | None:
+    """Return the type that an encoded message declares, or None if it is unknown. The body is not read."""
+    return _TYPES_BY_PREFIX.get(data[:2])
+
+
+def encode_message(message: PeerMessage) -> bytes:
+    """Return the encoding of [number, body]."""
+    body = (Raw(encode_evidence(message.evidence)),) if isinstance(message, EvidenceMessage) else message
+    return encode((MESSAGE_NUMBERS[type(message)], body))
+
+
+def decode_message(data: bytes, channel: Channel) -> PeerMessage:
+    """Decode a message that arrived on `channel`, without verifying its signatures.
+
+    Raises:
+        DecodeError: If the message is too large, malformed, or not allowed on this channel.
+    """
+    kind = peek_message_type(data)
+    channel_limit = MAX_VOTES_MESSAGE_BYTES if channel is Channel.VOTES else MAX_MESSAGE_BYTES
+    check_size(data, _SIZE_LIMITS.get(kind, channel_limit), "message")
+    if kind is None or _CHANNELS[kind] is not channel:
+        raise DecodeError("message.number", f"does not identify a message of the {channel.value} channel")
+    body, path = data[2:], f"message[{MESSAGE_NUMBERS[kind]}]"
+    if kind is EvidenceMessage:
+        (evidence,) = decode(body, tuple[Raw], path)
+        return EvidenceMessage(decode_evidence(bytes(evidence), f"{path}.evidence"))
+    message: PeerMessage = decode(body, kind, path)
+    return message

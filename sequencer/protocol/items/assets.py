@@ -1,0 +1,63 @@
+"""The state keys under which a rollup holds assets (A19, A20, B6).
+
+balance/<asset>/<hex address>   an account's balance
+pool/<pair>/<asset>             a reserve of a market maker's pool
+outbox/<hex message id>         an undelivered cross-rollup message
+withdrawn/<hex payee>           all ether ever withdrawn to an L1 address; no operation can spend it
+
+The system state holds each payer's fee balance and sequence numbers, whose keys clients need to verify proofs.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.primitives import Address, StateValue
+
+BALANCE_PREFIX = "balance/"
+POOL_PREFIX = "pool/"
+OUTBOX_PREFIX = "outbox/"
+"""Legs cannot read these keys, so sends never conflict (A19)."""
+WITHDRAWN_PREFIX = "withdrawn/"
+
+
+def make_sequence_key(payer: Address, channel: int) -> str:
+    """Return the key of a channel's next sequence number."""
+    return f"sequence/{payer.hex()}/{channel}"
+
+
+def make_fee_balance_key(payer: Address) -> str:
+    """Return the key of the balance from which a payer's fees are taken."""
+    return f"deposit/{payer.hex()}"
+
+
+def make_withdrawn_key(payee: bytes) -> str:
+    """Return the key of the gwei withdrawn to an L1 address so far, in a rollup's state or the system state."""
+    return WITHDRAWN_PREFIX + payee.hex()
+
+
+def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
+    """Return the amount of each asset in one rollup's state."""
+    totals: Counter[str] = Counter()
+    for key, value in entries:
+        if isinstance(value, bytes):
+            if key.startswith(OUTBOX_PREFIX):
+                message = decode(value, CrossRollupMessage, key)
+                totals[message.asset] += message.amount
+        elif key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
+            totals[key.split("/")[1 if key.startswith(BALANCE_PREFIX) else -1]] += value
+        elif key.startswith(WITHDRAWN_PREFIX):
+            totals[ETHER] += value
+    return totals
+
+
+@lru_cache(maxsize=2)  # A genesis can have 120,000 entries per rollup, and every epoch needs the sums.
+def sum_genesis_assets(genesis: Genesis) -> Mapping[str, int]:
+    """Return the initial amount of each asset on all rollups together."""
+    return sum_assets(entry for rollup in genesis.rollups for entry in rollup.state)

@@ -1,0 +1,216 @@
+"""The checks of a bundle that need neither state nor signatures. `check_item` runs them after decoding.
+
+They ensure that legs use only the outputs of earlier legs (A15), that the bundle mints exactly as much as it burns
+(A20), and that it gives the executors of external rollups enough time to respond (A21).
+
+A bundle is an atomic group of legs, each a transaction on one rollup. Executors are dedicated nodes that run an
+external rollup in place of the validators. A verdict is one rollup's YES or NO on a bundle.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import TypeAlias
+
+from sequencer.protocol.chain.genesis import ExecutorSet, ItemRules
+from sequencer.protocol.items.bundle import (
+    Argument,
+    Bundle,
+    BundleHeader,
+    HeightWindow,
+    Operation,
+    OutputReference,
+    TimeWindow,
+)
+from sequencer.protocol.items.client_bundle import read_client_transactions
+from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import MAX_ITEM_GAS
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
+
+BURN = "burn"
+"""The operation burn(asset, amount), which debits the leg's signer."""
+MINT = "mint"
+"""The operation mint(asset, to, amount). Paired with a burn, it moves an asset between rollups atomically."""
+
+_Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
+"""Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
+
+
+def check_chain_and_window(bundle: Bundle | BundleHeader, chain_id: Digest) -> Rejection | None:
+    """Run the stateless checks that need only the header."""
+    if bundle.chain_id != chain_id:
+        return Rejection(Reason.WRONG_CHAIN, "item.body.chain_id", "belongs to another network")
+    if bundle.valid_from > bundle.valid_until:
+        return Rejection(Reason.BAD_WINDOW, "item.body.valid_from", "is above valid_until")
+    return None
+
+
+def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
+    if rejection := check_chain_and_window(bundle, rules.chain_id):
+        return rejection
+    if bundle.is_encrypted:
+        return _check_system_item(bundle) or _check_encrypted_bundle(bundle)
+    if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
+        transactions = read_client_transactions(bundle, rules)
+        return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
+    for index, leg in enumerate(bundle.legs):
+        if leg.rollup in rules.evm_rollups.values():
+            detail = f"rollup {leg.rollup} is an EVM rollup; send it Ethereum transactions with seq_sendRawBundle"
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", detail)
+        if leg.entries and leg.rollup not in rules.data_rollups:
+            detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].entries", detail)
+    if SYSTEM_NAMESPACE in bundle.rollups:
+        return _check_system_item(bundle) or _check_references(bundle)
+    if rules.embedded_rollups.issuperset(bundle.rollups):
+        if bundle.decide_within != 0:
+            return Rejection(
+                Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
+            )
+        return _check_legs(bundle)
+    return (
+        _check_external(bundle, rules)
+        or _check_legs(bundle)
+        or _check_cycles(bundle, rules.executor_sets)
+        or _check_access(bundle, rules)
+    )
+
+
+def _check_system_item(bundle: Bundle) -> Rejection | None:
+    """Exclude everything that could make a system item wait, or write anything but its operation's keys (A27)."""
+    leg = bundle.legs[0]
+    has_only_windows = all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions)
+    for field, is_valid, requirement in (
+        ("legs", len(bundle.legs) == 1, "must have one element"),
+        ("decide_within", bundle.decide_within == 0, "must be 0"),
+        ("deps", not bundle.deps, "must be empty"),
+        ("legs[0].signer", leg.signer == bundle.payer, "must be the payer"),
+        ("legs[0].conditions", has_only_windows, "must be height or time windows"),
+        ("legs[0].operations", len(leg.operations) == 1, "must have one element"),
+        ("legs[0].access", leg.access is None, "must be null"),
+    ):
+        if not is_valid:
+            return Rejection(Reason.MALFORMED, f"item.body.{field}", f"{requirement} in a system item")
+    return None
+
+
+def _check_encrypted_bundle(bundle: Bundle) -> Rejection | None:
+    """Check the public fields. Execution verifies the ciphertexts after it has charged the fee (H4)."""
+    leg = bundle.legs[0]
+    gas = leg.operations[0].arguments[0] if len(leg.operations[0].arguments) == 1 else None
+    for field, is_valid, requirement in (
+        ("conditions", not leg.conditions, "must be empty"),
+        ("operations[0].arguments", type(gas) is int and gas <= MAX_ITEM_GAS, f"must be [gas <= {MAX_ITEM_GAS}]"),
+        ("entries", 1 <= len(leg.entries) <= MAX_CIPHERTEXTS, f"must be 1 to {MAX_CIPHERTEXTS} ciphertexts"),
+    ):
+        if not is_valid:
+            return Rejection(Reason.MALFORMED, f"item.body.legs[0].{field}", f"{requirement} in an encrypted bundle")
+    return None
+
+
+def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    for index, leg in enumerate(bundle.legs):
+        if leg.rollup not in rules.embedded_rollups and leg.rollup not in rules.executor_sets:
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", f"{leg.rollup} does not exist")
+    if bundle.decide_within < rules.min_decide_within:
+        detail = f"must be at least {rules.min_decide_within} with an external rollup, got {bundle.decide_within}"
+        return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", detail)
+    return None
+
+
+def _check_access(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Check that a bundle which waits for executors says which embedded keys it holds meanwhile (A7)."""
+    for index, leg in enumerate(bundle.legs):
+        # mutant: access_set_optional
+        if leg.access is None and leg.rollup in rules.embedded_rollups:
+            detail = "must list the leg's keys if the bundle touches an external rollup; the SDK and CLI derive them"
+            return Rejection(Reason.ACCESS_REQUIRED, f"item.body.legs[{index}].access", detail)
+    return None
+
+
+def _check_legs(bundle: Bundle) -> Rejection | None:
+    if bundle.has_references and (rejection := _check_references(bundle)):
+        return rejection
+    for leg in bundle.legs:
+        for operation in leg.operations:
+            if operation.name in (BURN, MINT):
+                return _check_balance(bundle)
+    return None
+
+
+def _check_references(bundle: Bundle) -> Rejection | None:
+    for leg_index, leg in enumerate(bundle.legs):
+        for op_index, operation in enumerate(leg.operations):
+            for arg_index, argument in enumerate(operation.arguments):
+                if isinstance(argument, OutputReference) and argument.leg >= leg_index:
+                    path = f"item.body.legs[{leg_index}].operations[{op_index}].arguments[{arg_index}]"
+                    return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg")
+    return None
+
+
+def _check_balance(bundle: Bundle) -> Rejection | None:
+    """Check that burns and mints cancel out. References have no value yet, so they are matched by count (A20)."""
+    balance: _Balance = defaultdict(int)
+    for path, operation in _find_burns_and_mints(bundle):
+        parsed = get_asset_and_amount(operation)
+        if parsed is None:
+            return Rejection(Reason.UNBALANCED, path, "expected burn(asset, amount) or mint(asset, to, amount)")
+        asset, amount = parsed
+        sign = 1 if operation.name == BURN else -1
+        if isinstance(amount, OutputReference):
+            balance[asset, amount] += sign
+        else:
+            balance[asset, None] += sign * amount
+    for (asset, reference), difference in balance.items():
+        if difference:
+            subject = "amounts" if reference is None else f"legs[{reference.leg}].{reference.name}"
+            return Rejection(Reason.UNBALANCED, "item.body.legs", f"{asset}: {subject} burned and minted differ")
+    return None
+
+
+def _find_burns_and_mints(bundle: Bundle) -> Iterator[tuple[str, Operation]]:
+    for leg_index, leg in enumerate(bundle.legs):
+        for op_index, operation in enumerate(leg.operations):
+            if operation.name in (BURN, MINT):
+                yield f"item.body.legs[{leg_index}].operations[{op_index}]", operation
+
+
+def get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReference] | None:
+    """Return the asset and amount of a burn or mint, or None if its arguments are invalid."""
+    arguments: tuple[Argument, ...] = operation.arguments
+    if len(arguments) != (2 if operation.name == BURN else 3):
+        return None
+    asset, amount = arguments[0], arguments[-1]
+    if type(asset) is not str or not isinstance(amount, int | OutputReference):
+        return None
+    return asset, amount
+
+
+def _check_cycles(bundle: Bundle, external: Mapping[RollupId, ExecutorSet]) -> Rejection | None:
+    """Reject outputs that flow from an external rollup back to it, as its verdict would depend on itself (A15)."""
+    sources: defaultdict[RollupId, set[RollupId]] = defaultdict(set)
+    for leg in bundle.legs:
+        for operation in leg.operations:
+            for argument in operation.arguments:
+                if isinstance(argument, OutputReference) and bundle.legs[argument.leg].rollup != leg.rollup:
+                    sources[leg.rollup].add(bundle.legs[argument.leg].rollup)
+    for rollup in bundle.rollups:
+        if rollup in external and _is_on_cycle(rollup, sources):
+            detail = f"outputs of rollup {rollup} flow back to it"
+            return Rejection(Reason.BAD_REFERENCE, "item.body.legs", detail)
+    return None
+
+
+def _is_on_cycle(rollup: RollupId, sources: Mapping[RollupId, set[RollupId]]) -> bool:
+    """Return whether `rollup` is reachable from itself in the graph `sources`."""
+    reached: set[RollupId] = set()
+    stack = list(sources.get(rollup, ()))
+    while stack:
+        source = stack.pop()
+        if source not in reached:
+            reached.add(source)
+            stack.extend(sources.get(source, ()))
+    return rollup in reached

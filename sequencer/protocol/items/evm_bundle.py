@@ -1,0 +1,251 @@
+"""Items that consist of signed Ethereum transactions for embedded EVM rollups, and their stateless checks (A29, A30).
+
+Such an item has no payer or sequence number. Ethereum nonces prevent replay, and gas is the fee. A plain transaction is
+the case with one leg and no binding.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+from msgspec import Meta
+
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.codec import U64, WireStruct, cached_property, decode, encode
+from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.transaction import (
+    ADDRESS_BYTES,
+    InvalidTransactionError,
+    Transaction,
+    decode_transaction,
+)
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import MAX_ITEM_GAS, MAX_LEGS
+from sequencer.protocol.primitives import Digest, Nonce, RollupId
+
+EVM_BUNDLE_KIND = 7
+MAX_CONDITIONS = 256
+EVM_ACCOUNT_BYTES = ADDRESS_BYTES + 4
+PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(ADDRESS_BYTES)
+"""An access list entry for this address makes a transaction valid only inside one encrypted bundle (H5)."""
+
+
+def make_evm_account(rollup: RollupId, address: bytes) -> bytes:
+    """Return the payer under which the mempool queues a sender's transactions. It is shorter than an Ed25519 key."""
+    return address + rollup.to_bytes(4)
+
+
+def split_evm_account(account: bytes) -> tuple[RollupId, bytes]:
+    """Reverse `make_evm_account`."""
+    return int.from_bytes(account[ADDRESS_BYTES:]), account[:ADDRESS_BYTES]
+
+
+class EvmConditionKind(enum.IntEnum):
+    """What a condition compares with its value. Bounds are inclusive."""
+
+    MIN_BLOCK_NUMBER = 1
+    MAX_BLOCK_NUMBER = 2
+    MIN_TIMESTAMP = 3
+    MAX_TIMESTAMP = 4
+    STORAGE = 5
+    BALANCE = 6
+    NONCE = 7
+    CODE_HASH = 8
+
+
+class EvmCondition(WireStruct, frozen=True):
+    """A precondition in the style of ERC-7796, on any embedded EVM rollup (A31)."""
+
+    chain_id: U64
+    kind: EvmConditionKind
+    value: Annotated[bytes, Meta(min_length=32, max_length=32)]
+    address: Annotated[bytes, Meta(min_length=ADDRESS_BYTES, max_length=ADDRESS_BYTES)] = bytes(ADDRESS_BYTES)
+    slot: Annotated[bytes, Meta(min_length=32, max_length=32)] = bytes(32)
+
+
+def hash_conditions(conditions: Sequence[EvmCondition]) -> bytes:
+    """Return the `extra` of a bundle's binding, which hashes five 32-byte words per condition."""
+    words = [
+        word.rjust(32, b"\0")
+        for each in conditions
+        for word in (each.chain_id.to_bytes(8), bytes((each.kind,)), each.value, each.address, each.slot)
+    ]
+    return keccak(b"".join(words)) if conditions else NO_EXTRA
+
+
+class EvmTerms(WireStruct, frozen=True):
+    """The body of an item."""
+
+    valid_until: U64 = 0
+    """The last block timestamp, in seconds, at which a bundle may execute. It is 0 for a plain transaction."""
+    conditions: Annotated[tuple[EvmCondition, ...], Meta(max_length=MAX_CONDITIONS)] = ()
+
+
+class EvmItem(WireStruct, frozen=True, tag=EVM_BUNDLE_KIND, tag_field="kind"):
+    """The wire form of an `EvmBundle`."""
+
+    body: EvmTerms
+    transactions: Annotated[tuple[bytes, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+
+
+def encode_evm_item(
+    transactions: Sequence[bytes], valid_until: int = 0, conditions: Sequence[EvmCondition] = ()
+) -> bytes:
+    """Return the item for signed raw transactions. A plain transaction has no `valid_until`."""
+    return encode(EvmItem(EvmTerms(valid_until, tuple(conditions)), tuple(transactions)))
+
+
+def compute_evm_bundle_id(transaction_hashes: Sequence[bytes]) -> Digest:
+    """Return a bundle's id, which is Flashbots' bundle hash. The id of a plain transaction is its own hash."""
+    return keccak(b"".join(transaction_hashes))
+
+
+def peek_evm_bundle_id(item: bytes) -> Digest:
+    """Return an item's id without decoding its transactions. Raise `DecodeError` if the framing is malformed."""
+    wire = decode(item, EvmItem, "item")
+    hashes = list(map(keccak, wire.transactions))
+    return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]
+
+
+@dataclass(frozen=True)
+class EvmBundle:
+    """A bundle or plain transaction that has passed the stateless checks."""
+
+    transactions: tuple[Transaction, ...]
+    rollups: tuple[RollupId, ...]
+    """The rollup of each transaction."""
+    terms: EvmTerms
+    item_bytes: bytes = b""
+    """Empty for a bundle that is only simulated."""
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether this is a transaction without a binding, whose conditions anyone could have added."""
+        return not self.terms.valid_until
+
+    @cached_property
+    def id(self) -> Digest:
+        hashes = [transaction.hash for transaction in self.transactions]
+        return hashes[0] if self.is_plain else compute_evm_bundle_id(hashes)
+
+    @cached_property
+    def gas(self) -> int:
+        """The sum of the gas limits."""
+        return sum(transaction.gas for transaction in self.transactions)
+
+    @cached_property
+    def intrinsic_gas(self) -> int:
+        """The gas that the transactions spend even if no code runs."""
+        return sum(transaction.intrinsic_gas for transaction in self.transactions)
+
+    @cached_property
+    def nonces(self) -> tuple[Nonce, ...]:
+        """The nonce that each transaction consumes."""
+        legs = zip(self.rollups, self.transactions, strict=True)
+        return tuple([((make_evm_account(rollup, each.sender), 0), each.nonce) for rollup, each in legs])
+
+    def get_transaction(self, nonce: Nonce) -> Transaction:
+        """Return the transaction that consumes one of `nonces`."""
+        return self.transactions[self.nonces.index(nonce)]
+
+    def get_max_cost(self, transaction: Transaction) -> int:
+        """Return the wei that a sender needs in advance. A leg's value may come from an earlier leg (A31)."""
+        return transaction.gas * transaction.max_fee_per_gas + transaction.value * self.is_plain
+
+    @cached_property
+    def decoded_bytes(self) -> int:
+        """An upper estimate of the memory that the encoding and the decoded objects occupy (O8)."""
+        objects = 4 * len(self.terms.conditions)
+        for transaction in self.transactions:
+            objects += 16 + sum(3 + len(keys) for _, keys in transaction.access_list)
+        return 1_024 + 3 * len(self.item_bytes) + 80 * objects
+
+
+def check_evm_item(item: bytes, rules: ItemRules, plaintext_marker: Digest | None = None) -> EvmBundle | Rejection:
+    """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed.
+
+    `plaintext_marker` is that of the encrypted bundle from which the item was decrypted, if any.
+    """
+    wire, transactions = decode(item, EvmItem, "item"), []
+    for index, raw in enumerate(wire.transactions):
+        try:
+            transactions.append(decode_transaction(raw))
+        except InvalidTransactionError as error:
+            return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
+    bundle = make_evm_bundle(transactions, wire.body, rules, item)
+    if isinstance(bundle, Rejection):
+        return bundle
+    return check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker) or bundle
+
+
+def _check_plaintext_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
+    for index, transaction in enumerate(bundle.transactions):
+        found = [keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS]
+        if found != ([] if marker is None else [(marker,)]):
+            detail = "transaction is valid only in the encrypted bundle that its 0xe2c0 access list entry names"
+            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
+    return None
+
+
+def make_evm_bundle(
+    transactions: Sequence[Transaction], terms: EvmTerms, rules: ItemRules, item: bytes = b""
+) -> EvmBundle | Rejection:
+    """Apply the stateless checks other than those of signatures and the binding, which a simulation omits."""
+    rollups: list[RollupId] = []
+    gas = 0
+    for index, transaction in enumerate(transactions):
+        path, gas = f"item.transactions[{index}]", gas + transaction.gas
+        if transaction.chain_id is None:
+            return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
+        if transaction.chain_id not in rules.evm_rollups:
+            return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(transaction.chain_id, rules.evm_rollups))
+        if gas > MAX_ITEM_GAS:
+            detail = f"exceeds block gas limit: gas {gas}, but a transaction or bundle may have at most {MAX_ITEM_GAS}"
+            return Rejection(Reason.OVERSIZE, path, detail)
+        if transaction.max_fee_per_gas < BASE_FEE:
+            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {BASE_FEE}"
+            return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
+        rollups.append(rules.evm_rollups[transaction.chain_id])
+    for index, condition in enumerate(terms.conditions):
+        if condition.chain_id not in rules.evm_rollups:
+            detail = _describe_chain_ids(condition.chain_id, rules.evm_rollups)
+            return Rejection(Reason.WRONG_CHAIN, f"item.body.conditions[{index}]", detail)
+    bundle = EvmBundle(tuple(transactions), tuple(rollups), terms, item)
+    return _check_nonce_order(bundle) or bundle
+
+
+def _describe_chain_ids(chain_id: int, known: Mapping[int, RollupId]) -> str:
+    return f"invalid chain id for signer: have {chain_id} want {' or '.join(map(str, known)) or 'an EVM rollup'}"
+
+
+def _check_nonce_order(bundle: EvmBundle) -> Rejection | None:
+    following: dict[tuple[bytes, int], int] = {}
+    for index, (sender, nonce) in enumerate(bundle.nonces):
+        if following.get(sender, nonce) != nonce:
+            detail = f"has nonce {nonce}, but follows its sender's leg with nonce {following[sender] - 1}"
+            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
+        following[sender] = nonce + 1
+    return None
+
+
+def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
+    """Refuse marked transactions outside their bundle, and unmarked ones inside any (A30)."""
+    if bundle.is_plain:
+        if len(bundle.transactions) > 1:
+            return Rejection(Reason.BAD_BINDING, "item.body.valid_until", "must be positive for a bundle")
+        if get_markers(bundle.transactions[0]):
+            detail = "transaction is a leg of a bundle; send the whole bundle with seq_sendRawBundle"
+            return Rejection(Reason.BAD_BINDING, "item.transactions[0]", detail)
+        return None
+    extra = hash_conditions(bundle.terms.conditions)
+    binding = compute_binding(network_id, bundle.terms.valid_until, extra, bundle.transactions)
+    for index, transaction in enumerate(bundle.transactions):
+        if get_markers(transaction) != [(binding,)]:
+            detail = f"transaction is not bound to this bundle; its 0xb0d1 access list entry must be 0x{binding.hex()}"
+            return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
+    return None

@@ -1,0 +1,419 @@
+"""Decoding and stateless validation of items, the entries of the ordered log (A1, A3, A4).
+
+An item is encoded as [kind, body, signatures]. It is a client's bundle of operations or of Ethereum transactions, a
+certificate from an external rollup's executors, the delivery of a cross-rollup message, a segment of the L1 inbox
+or an accusation.
+The mempool and the execution engine both rely on `check_item`.
+Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
+
+Executors are dedicated nodes that run an external rollup in place of the validators.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Annotated, Any, TypeAlias
+
+import msgspec
+from msgspec import Meta, field
+
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.chain.staking import Registration
+from sequencer.protocol.codec import WireStruct, cached_property, decode, encode
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items import inbox
+from sequencer.protocol.items.accusation import ACCUSATION_KIND, Accusation, Offence
+from sequencer.protocol.items.attestation import (
+    AttestationKind,
+    ExecutorBitmap,
+    ExecutorCertificate,
+    ExecutorSignatures,
+    attestation_from_fields,
+    compute_attestation_signing_bytes,
+)
+from sequencer.protocol.items.bundle import ACCUSE, SET_KEYS, Bundle, BundleHeader
+from sequencer.protocol.items.bundle_checks import check_bundle
+from sequencer.protocol.items.cross_rollup import DELIVER_KIND, MessageDelivery
+from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, get_declared_gas
+from sequencer.protocol.items.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item, peek_evm_bundle_id
+from sequencer.protocol.items.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.protocol.primitives import Digest, Epoch, Nonce, PublicKey, Signature
+from sequencer.protocol.signing import decode_signers
+
+
+class ItemKind(enum.IntEnum):
+    """The first element of an encoded item."""
+
+    BUNDLE = 1
+    VERDICTS = AttestationKind.VERDICT
+    HEARTBEAT = AttestationKind.HEARTBEAT
+    ROOT = AttestationKind.ROOT
+    DELIVER = DELIVER_KIND
+    EVM_BUNDLE = EVM_BUNDLE_KIND
+    INBOX = INBOX_KIND
+    ACCUSATION = ACCUSATION_KIND
+
+
+KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
+"""The kinds that have leg leaves and an outcome."""
+GAS_PER_WORK = 1_000
+"""Executing this much gas takes about as long as a built-in transfer."""
+INVALID_ITEM_KIND = 0
+"""The kind under which a block lists an item that fails the stateless checks."""
+SYSTEM_ITEM_KIND = 6
+"""The kind under which a block lists a system item. It tells a verifier that the bundle has no leg leaves (A27)."""
+
+_ITEM_OVERHEAD_BYTES = 1_024
+_OBJECT_BYTES = 112
+_INBOX_PREFIX = bytes((0x93, INBOX_KIND))
+_CLIENT_PREFIXES = (bytes((0x93, ItemKind.BUNDLE)), bytes((0x93, ItemKind.EVM_BUNDLE)))
+_NOT_A_CLIENT_ITEM = Rejection(
+    Reason.UNKNOWN_KIND, "item.kind", "must be a bundle of operations or of Ethereum transactions"
+)
+
+
+class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value, tag_field="kind"):
+    """A bundle with one signature for each of `Bundle.signers`, in that order."""
+
+    bundle: Bundle = field(name="body")
+    signatures: Annotated[tuple[Signature, ...], Meta(min_length=1, max_length=MAX_LEGS + 1)]
+
+    @cached_property
+    def item_bytes(self) -> bytes:
+        """The encoding as an item."""
+        return encode(self)
+
+    @cached_property
+    def id(self) -> Digest:
+        """The bundle id, which does not cover the signatures."""
+        return self.bundle.id
+
+    @property
+    def nonces(self) -> tuple[Nonce, ...]:
+        """The sequence number that the bundle consumes."""
+        return (((self.bundle.payer, self.bundle.channel), self.bundle.sequence),)
+
+    @cached_property
+    def decoded_bytes(self) -> int:
+        """An upper estimate of the memory that the encoding, the objects and their cached properties occupy (O8)."""
+        objects = len(self.bundle.deps) + 2 * self.bundle.reference_count
+        for leg in self.bundle.legs:
+            objects += 5 + 2 * (len(leg.conditions) + len(leg.access or ())) + len(leg.entries)
+            for operation in leg.operations:
+                objects += 2
+                for value in operation.arguments:  # One wide character quadruples the size of a string.
+                    objects += 6 if type(value) is str and not value.isascii() else 1
+        return _ITEM_OVERHEAD_BYTES + 2 * len(self.item_bytes) + _OBJECT_BYTES * objects
+
+
+class _BundlePrefix(msgspec.Struct, array_like=True, gc=False, tag=ItemKind.BUNDLE.value):
+    header: BundleHeader
+
+
+_PREFIX_DECODER = msgspec.msgpack.Decoder(_BundlePrefix)
+
+
+def peek_bundle_header(item: bytes) -> BundleHeader | None:
+    """Read the header of an encoded bundle, skipping its legs and signatures without building objects.
+
+    Returns None for other kinds of item and for a malformed header, so `check_item` accepts no such item as a bundle.
+    """
+    try:
+        return _PREFIX_DECODER.decode(item).header
+    except (msgspec.DecodeError, RecursionError):
+        return None
+
+
+class _UndecodedBundle(Bundle, frozen=True):
+    legs: Annotated[tuple[msgspec.Raw, ...], Meta(max_length=MAX_LEGS)]  # type: ignore[assignment]
+
+
+def peek_bundle_id(item: bytes) -> Digest:
+    """Return the id of an encoded bundle without decoding its legs, or the item's hash if that is impossible."""
+    try:
+        _, bundle, _ = msgspec.msgpack.decode(item, type=tuple[int, _UndecodedBundle, msgspec.Raw])
+    except (msgspec.DecodeError, RecursionError):
+        return hash_tagged(Tag.ITEM, item)
+    return bundle.compute_id([hash_tagged(Tag.LEG, bytes(leg)) for leg in bundle.legs])
+
+
+def peek_client_item_id(item: bytes) -> Digest:
+    """Return the id of an encoded bundle of either kind, or the item's hash if it is malformed."""
+    try:
+        return peek_evm_bundle_id(item) if _read_kind(item) == ItemKind.EVM_BUNDLE else peek_bundle_id(item)
+    except DecodeError:
+        return hash_tagged(Tag.ITEM, item)
+
+
+class _CertificateBody(WireStruct, frozen=True):
+    attestation: tuple[Any, ...]
+    """The layout of these fields depends on the item's kind."""
+    signers: ExecutorBitmap
+
+
+class _CertificateItem(WireStruct, frozen=True):
+    kind: AttestationKind
+    body: _CertificateBody
+    signatures: ExecutorSignatures
+
+
+class _DeliveryItem(WireStruct, frozen=True, tag=DELIVER_KIND, tag_field="kind"):
+    body: MessageDelivery
+    signatures: tuple[()]
+
+
+class _AccusationItem(WireStruct, frozen=True, tag=ACCUSATION_KIND, tag_field="kind"):
+    body: Accusation
+    signatures: tuple[()]
+
+
+ClientItem: TypeAlias = SignedBundle | EvmBundle
+"""An item that clients submit and mempools hold."""
+CheckedEntry: TypeAlias = ClientItem | ListedEntry | Rejection
+"""An inbox entry. A forced item stands for its entry."""
+
+
+@dataclass(frozen=True, slots=True)
+class CertifiedSegment:
+    """An INBOX item whose signatures are valid. Execution checks that the signers are a quorum (B4)."""
+
+    epoch: Epoch
+    segment: Segment
+    signers: tuple[PublicKey, ...]
+    items: tuple[tuple[bytes, CheckedEntry], ...]
+    """One for each entry. If the INBOX item is admitted, these follow it as items of the block."""
+
+
+CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | MessageDelivery | CertifiedSegment | Accusation
+"""A decoded item that passed the stateless checks, or the reason why it failed."""
+
+
+def get_item_kind(checked: CheckedItem) -> int:
+    """Return the kind under which a block lists the item."""
+    if isinstance(checked, SignedBundle):
+        return SYSTEM_ITEM_KIND if checked.bundle.is_system else ItemKind.BUNDLE
+    match checked:
+        case ExecutorCertificate(attestation):
+            return attestation.KIND
+        case MessageDelivery():
+            return ItemKind.DELIVER
+        case EvmBundle():
+            return ItemKind.EVM_BUNDLE
+        case CertifiedSegment():
+            return ItemKind.INBOX
+        case ListedEntry():
+            return SYSTEM_ITEM_KIND if checked.rollup is None else ItemKind.DELIVER
+        case Accusation():
+            return ItemKind.ACCUSATION
+        case Rejection():
+            return INVALID_ITEM_KIND
+
+
+def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
+    """Return the id of the bundle or message. Any other item is identified by the hash of its bytes."""
+    match checked:
+        case SignedBundle() | EvmBundle() | ListedEntry():
+            return checked.id
+        case MessageDelivery(message):
+            return message.id
+        case _:
+            return hash_tagged(Tag.ITEM, item)
+
+
+def get_work(checked: CheckedItem) -> int:
+    """Return the estimated cost of executing the item, where a simple transfer costs 1."""
+    if isinstance(checked, SignedBundle):
+        return checked.bundle.work
+    return checked.gas // GAS_PER_WORK if isinstance(checked, EvmBundle) else 1
+
+
+def estimate_decoded_bytes(item: bytes, checked: CheckedItem) -> int:
+    """Return an upper estimate of the memory that an item occupies together with the result of its checks."""
+    if isinstance(checked, ClientItem):
+        return checked.decoded_bytes
+    if isinstance(checked, CertifiedSegment):
+        return _ITEM_OVERHEAD_BYTES + 4 * len(item) + sum(estimate_decoded_bytes(*each) for each in checked.items)
+    return _ITEM_OVERHEAD_BYTES + len(item) * (1 if isinstance(checked, Rejection) else 32)
+
+
+def check_items(items: Iterable[bytes], rules: ItemRules, verifier: Verifier) -> tuple[CheckedItem, ...]:
+    """Apply `check_item` to each item. This implements the `CheckItems` effect."""
+    return tuple(check_item(item, rules, verifier) for item in items)
+
+
+def check_item(
+    item: bytes, rules: ItemRules, verifier: Verifier, plaintext_marker: Digest | None = None
+) -> CheckedItem:
+    """Decode an untrusted item and run every check that needs no state. This function never raises.
+
+    An item that is not yet in the log gets a `plaintext_marker` only from `check_plaintext`.
+    """
+    if len(item) > MAX_ITEM_BYTES:
+        return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")
+    try:
+        kind = _read_kind(item)
+        if kind == ItemKind.BUNDLE:
+            signed = decode(item, SignedBundle, "item")
+            vars(signed)["item_bytes"] = item  # Fill the cache: the input is the canonical encoding.
+            rejection = check_bundle(signed.bundle, rules) or _check_signatures(signed, verifier)
+            if rejection is None and signed.bundle.is_system:
+                rejection = _check_signed_argument(signed.bundle, rules, verifier)
+            return rejection or signed
+        if kind == ItemKind.EVM_BUNDLE:
+            return check_evm_item(item, rules, plaintext_marker)
+        if kind == ItemKind.DELIVER:
+            delivery = decode(item, _DeliveryItem, "item").body
+            return _check_delivery(delivery, rules) or delivery
+        if kind == ItemKind.ACCUSATION:
+            accusation = decode(item, _AccusationItem, "item").body
+            return accusation.offence.check("item.body.offence", rules, verifier) or accusation
+        if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT):
+            certificate = decode_certificate_item(item)
+            return check_certificate(certificate, rules, verifier) or certificate
+        if kind == ItemKind.INBOX:
+            return _check_inbox_item(decode(item, InboxItem, "item"), rules, verifier)
+    except DecodeError as error:
+        return Rejection(Reason.MALFORMED, error.path, error.reason)
+    return Rejection(Reason.UNKNOWN_KIND, "item.kind", f"is {kind}")
+
+
+def _check_inbox_item(item: InboxItem, rules: ItemRules, verifier: Verifier) -> CertifiedSegment | Rejection:
+    body = item.body
+    if rules.l1 is None:
+        return Rejection(Reason.UNKNOWN_KIND, "item.kind", "needs a network with an L1")
+    entries = list(map(inbox.decode_entry, body.entries))
+    segment = Segment(body.first_index, body.previous_hash, body.entries)
+    message = segment.compute_signing_bytes(rules.chain_id, body.epoch)
+    if len(body.signers) != len(item.signatures) or not all(
+        verifier(key, message, signature) for key, signature in zip(body.signers, item.signatures, strict=True)
+    ):
+        return Rejection(Reason.BAD_SIGNATURE, "item.signatures", "must be one valid signature for each signer")
+    items = (_check_entry(index, entry, rules, verifier) for index, entry in enumerate(entries, body.first_index))
+    return CertifiedSegment(body.epoch, segment, body.signers, tuple(items))
+
+
+def _check_entry(index: int, entry: inbox.Entry, rules: ItemRules, verifier: Verifier) -> tuple[bytes, CheckedEntry]:
+    if isinstance(entry, ForcedItem):
+        return entry.item, check_forced_item(entry.item, rules, verifier)
+    rollup = entry.rollup if isinstance(entry, inbox.Deposit) else None
+    exists = rollup in rules.embedded_rollups or rollup in rules.executor_sets
+    return entry.to_bytes(), ListedEntry(index, entry, rollup if exists else None)
+
+
+def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:
+    """Run the stateless checks of an item that arrives through the L1 (B8)."""
+    if len(item) > inbox.MAX_FORCED_ITEM_BYTES:
+        return Rejection(Reason.OVERSIZE, "item", f"must have at most {inbox.MAX_FORCED_ITEM_BYTES} bytes to be forced")
+    if item[:2] not in _CLIENT_PREFIXES:
+        return _NOT_A_CLIENT_ITEM
+    checked = check_item(item, rules, verifier)
+    if isinstance(checked, EvmBundle) and checked.gas > inbox.MAX_FORCED_GAS:
+        return Rejection(Reason.OVERSIZE, "item.transactions", f"must have at most {inbox.MAX_FORCED_GAS} gas in total")
+    if isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
+        return Rejection(Reason.UNKNOWN_KIND, "item.body", "must not be encrypted to be forced; force its plaintext")
+    assert isinstance(checked, ClientItem | Rejection)
+    return checked
+
+
+def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: Verifier) -> ClientItem | Rejection:
+    """Run the stateless checks of a decrypted item, and check that it is bound to its encrypted bundle (H5)."""
+    if item[:2] not in _CLIENT_PREFIXES:
+        return _NOT_A_CLIENT_ITEM
+    checked = check_item(item, rules, verifier, compute_plaintext_marker(encrypted))
+    if isinstance(checked, EvmBundle) and checked.gas > get_declared_gas(encrypted):
+        return Rejection(Reason.OVERSIZE, "item.transactions", "must not have more gas than the encrypted bundle")
+    if isinstance(checked, SignedBundle):
+        bundle = checked.bundle
+        # An execution client would accept the revealed transactions from anyone.
+        if bundle.is_system or any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
+            detail = "must not address the system or an execution client to be encrypted"
+            return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
+        # mutant: plaintext_binding_unchecked
+        if checked.nonces != (((encrypted.payer, encrypted.channel), encrypted.sequence),):
+            detail = "must have the payer, channel and sequence number of the encrypted bundle"
+            return Rejection(Reason.BAD_BINDING, "item.body", detail)
+    assert isinstance(checked, ClientItem | Rejection)
+    return checked
+
+
+def is_inbox_item(item: bytes) -> bool:
+    """Return whether the bytes claim to be an INBOX item."""
+    return item.startswith(_INBOX_PREFIX)
+
+
+def _read_kind(item: bytes) -> int:
+    """Return the kind. The first two bytes determine it, so the layout of an unknown kind does not matter."""
+    if len(item) < 2 or item[0] != 0x93:  # 0x93 starts an array of three elements.
+        raise DecodeError("item", "must be the array [kind, body, signatures]")
+    if item[1] >= 0x80:
+        raise DecodeError("item.kind", "must be an integer below 128")
+    return item[1]
+
+
+def _check_signatures(signed: SignedBundle, verifier: Verifier) -> Rejection | None:
+    signers, signatures = signed.bundle.signers, signed.signatures
+    if len(signatures) != len(signers):
+        detail = f"expected {len(signers)} signatures, got {len(signatures)}"
+        return Rejection(Reason.BAD_SIGNATURE, "item.signatures", detail)
+    message = signed.bundle.signing_bytes
+    for index, signer in enumerate(signers):
+        if not verifier(signer, message, signatures[index]):
+            return Rejection(Reason.BAD_SIGNATURE, f"item.signatures[{index}]", f"is not valid for {signer.hex()}")
+    return None
+
+
+def _check_signed_argument(bundle: Bundle, rules: ItemRules, verifier: Verifier) -> Rejection | None:
+    """Verify the signatures in the argument of `set_keys` or `accuse`, or raise `DecodeError` (K2, K3)."""
+    operation, path = bundle.legs[0].operations[0], "item.body.legs[0].operations[0].arguments"
+    if operation.name not in (SET_KEYS, ACCUSE):
+        return None
+    if len(operation.arguments) != 1 or not isinstance(data := operation.arguments[0], bytes):
+        raise DecodeError(path, f"must be one byte string for {operation.name}")
+    if operation.name == ACCUSE:
+        offence: Offence = decode(data, Offence, f"{path}[0]")
+        return offence.check(f"{path}[0]", rules, verifier)
+    if proof := decode(data, Registration, f"{path}[0]").find_invalid_proof(rules.chain_id, bundle.payer, verifier):
+        return Rejection(Reason.BAD_SIGNATURE, f"{path}[0].{proof}", "is not valid for this network and payer")
+    return None
+
+
+def decode_certificate_item(item: bytes) -> ExecutorCertificate:
+    """Decode an executor certificate without verifying its signatures, or raise `DecodeError`."""
+    wire = decode(item, _CertificateItem, "item")
+    attestation = attestation_from_fields(wire.kind, wire.body.attestation, "item.body.attestation")
+    return ExecutorCertificate(attestation, decode_signers(wire.body.signers, "item.body.signers"), wire.signatures)
+
+
+def check_certificate(certificate: ExecutorCertificate, rules: ItemRules, verifier: Verifier) -> Rejection | None:
+    """Return a rejection unless a threshold of the rollup's executors signed the attestation (A9)."""
+    executors = rules.executor_sets.get(certificate.attestation.rollup)
+    if executors is None:
+        detail = f"{certificate.attestation.rollup} is not an external rollup"
+        return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.attestation.rollup", detail)
+    signers, keys = certificate.signers, executors.public_keys
+    if len(signers) < executors.threshold or signers[-1] >= len(keys):
+        detail = f"must be at least {executors.threshold} of {len(keys)} executors, got {list(signers)}"
+        return Rejection(Reason.BAD_SIGNATURE, "item.body.signers", detail)
+    if len(certificate.signatures) != len(signers):
+        detail = f"expected {len(signers)} signatures, got {len(certificate.signatures)}"
+        return Rejection(Reason.BAD_SIGNATURE, "item.signatures", detail)
+    message = compute_attestation_signing_bytes(rules.chain_id, certificate.attestation)
+    for index, (signer, signature) in enumerate(zip(signers, certificate.signatures, strict=True)):
+        # mutant: executor_signature_unchecked
+        if not verifier(keys[signer], message, signature):
+            return Rejection(Reason.BAD_SIGNATURE, f"item.signatures[{index}]", f"is not valid for executor {signer}")
+    return None
+
+
+def _check_delivery(delivery: MessageDelivery, rules: ItemRules) -> Rejection | None:
+    """Check that both rollups exist. The Merkle path depends on state and is checked during execution (A19)."""
+    for name, rollup in (("source", delivery.message.source), ("destination", delivery.message.destination)):
+        if rollup not in rules.embedded_rollups and rollup not in rules.executor_sets:
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.message.{name}", f"{rollup} does not exist")
+    return None

@@ -1,0 +1,144 @@
+"""The possible results of submitting and executing an item, which is a bundle or another entry of the ordered log.
+
+A bundle is an atomic group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only
+dedicated executors run an external one. An outbox holds a rollup's undelivered messages.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta
+
+from sequencer.protocol.codec import MAX_STRING_BYTES, U32, U64, WireStruct, encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.primitives import Digest
+
+MAX_REASON_BYTES = 640
+"""Fits the longest abort reason, a timeout that lists 16 rollup names of 32 characters."""
+
+ReasonText: TypeAlias = Annotated[str, Meta(max_length=MAX_REASON_BYTES)]
+
+
+class Reason(str, enum.Enum):
+    """Why the mempool or the execution engine rejects an item. The codes are part of the protocol (A3, A4)."""
+
+    MALFORMED = "MALFORMED"
+    """The item cannot be decoded."""
+    OVERSIZE = "OVERSIZE"
+    """The item is larger than 64 KiB, or its gas limits exceed 8 million."""
+    UNKNOWN_KIND = "UNKNOWN_KIND"
+    WRONG_CHAIN = "WRONG_CHAIN"
+    UNKNOWN_ROLLUP = "UNKNOWN_ROLLUP"
+    """The rollup does not exist, or is of the wrong kind for an executor certificate or for data entries."""
+    BAD_WINDOW = "BAD_WINDOW"
+    """`valid_from` is greater than `valid_until`."""
+    BAD_DECIDE_WITHIN = "BAD_DECIDE_WITHIN"
+    """The timeout is too short for an external rollup, or is not 0 although all rollups are embedded (A21)."""
+    BAD_REFERENCE = "BAD_REFERENCE"
+    """An output reference does not point to an earlier leg, or forms a cycle through an external rollup (A15)."""
+    UNBALANCED = "UNBALANCED"
+    """The burned and minted amounts differ (A20)."""
+    ACCESS_REQUIRED = "ACCESS_REQUIRED"
+    """The bundle touches an external rollup, but one of its embedded legs has no access set (A7)."""
+    BAD_SIGNATURE = "BAD_SIGNATURE"
+    SEQUENCE_USED = "SEQUENCE_USED"
+    """The payer has already used this sequence number."""
+    SEQUENCE_GAP = "SEQUENCE_GAP"
+    """The payer has not yet used the preceding sequence number."""
+    NOT_YET_VALID = "NOT_YET_VALID"
+    EXPIRED = "EXPIRED"
+    UNFUNDED = "UNFUNDED"
+    """The payer's fee balance does not cover the fee."""
+    PENDING_FULL = "PENDING_FULL"
+    """A rollup has reached a limit on undecided items."""
+    OUTBOX_FULL = "OUTBOX_FULL"
+    """A rollup has reached its limit on undelivered cross-rollup messages (A19)."""
+    STATE_FULL = "STATE_FULL"
+    """The state has no room for a new channel or for the delivery of a message (A28)."""
+    STALE = "STALE"
+    """An executor certificate concerns an unknown or decided bundle, or is not newer than the last one.
+
+    An accusation is stale if its key did not serve in that epoch or is no longer liable (K3).
+    """
+    NO_PROOF = "NO_PROOF"
+    """A delivery's Merkle path does not lead to the source rollup's outbox root (A19)."""
+    DELIVERED = "DELIVERED"
+    """This message, or every message that its source has sent, has already been delivered (A19)."""
+    RESERVE = "RESERVE"
+    """A delivery's amount exceeds what its source rollup holds of the asset (A24)."""
+    BAD_BINDING = "BAD_BINDING"
+    """An Ethereum transaction is outside the bundle that it is bound to, or in one that it is not bound to (A30).
+
+    The same holds for a plaintext and its encrypted bundle (H5).
+    """
+    UNDERPRICED = "UNDERPRICED"
+    """An Ethereum transaction offers less than the base fee, or too little to replace a pending one (A29, O10)."""
+    CONDITION_FAILED = "CONDITION_FAILED"
+    """An unsigned condition of an Ethereum transaction is false (A31)."""
+    GAS_FULL = "GAS_FULL"
+    """The EVM rollups have spent their gas budget. The mempool retries the item (A34)."""
+    DECRYPTION_FULL = "DECRYPTION_FULL"
+    """The block has admitted as many encrypted bundles as it may. The mempool retries the item (H6)."""
+    DUPLICATE = "DUPLICATE"
+    """The log already contains the certificate, the offender is already slashed, or the mempool has the bundle."""
+    QUEUE_FULL = "QUEUE_FULL"
+    """The node has no capacity left, overall or for this channel or sequence number. The client should retry (O6)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """The result for an invalid item. It is returned rather than raised, because invalid client input is routine."""
+
+    reason: Reason
+    path: str
+    """The invalid field, such as "item.body.sequence"."""
+    detail: str = ""
+    """An explanation for human readers. It is never hashed."""
+
+
+class Status(enum.IntEnum):
+    """The status of an ordered item."""
+
+    COMMIT = 1
+    """All legs took effect."""
+    ABORT = 2
+    """No leg took effect, but the fee and the sequence number are consumed."""
+    INADMISSIBLE = 3
+    """The item was skipped and consumed nothing (A4)."""
+    PENDING = 4
+    """The item was admitted, and its outcome depends on later items in the log (A8)."""
+
+
+class ItemResult(WireStruct, frozen=True, gc=False):
+    """The status of an item in the block that ordered it."""
+
+    index: U32
+    """The item's index in the block."""
+    item_id: Digest
+    status: Status
+    reason: Annotated[str, Meta(max_length=MAX_STRING_BYTES)]
+    """Empty for COMMIT and PENDING, and a `Reason` for INADMISSIBLE.
+
+    For ABORT it is one of the reasons in specs/atomicity.md, such as `NO:<rollup>:<code>@<path>` (A8).
+    """
+    fee: U64
+    """The amount burned from the payer's fee balance, or the amount reserved if the item is PENDING (A17)."""
+
+
+class OutcomeLeaf(WireStruct, frozen=True, order=True, gc=False):
+    """The final outcome of an item, as a leaf under the outcome root. A receipt proves it (A8)."""
+
+    bundle_id: Digest
+    status: Status
+    reason: ReasonText
+
+    def validate(self) -> None:
+        if self.status not in (Status.COMMIT, Status.ABORT):
+            raise DecodeError("status", "must be 1 (COMMIT) or 2 (ABORT)")
+
+    def to_bytes(self) -> bytes:
+        """Return the Merkle leaf."""
+        return encode(self)

@@ -1,0 +1,127 @@
+"""Offline verification of proof files, used by the SDK and `sequencer verify`.
+
+Each `verify_*` function returns the facts that a file proves or raises `VerificationError`. The caller must still
+compare those facts with its question, for example the proven bundle id with the id of its own bundle.
+
+The genesis defines the committees of epochs 0 and 1. For later ones, pass a `LightClient` as `committees`, or call
+`verify_trusted`, which also applies the trusting period.
+
+    receipts       The position and outcome of an item.
+    lists          All items of a rollup in a block, or their absence.
+    data           The entries that a data rollup published at a height. These proofs are streamed, not files.
+    state          The value of a state key, or a message in a rollup's outbox.
+    solvency       An account's balances, and the total of all claims on an asset.
+    certificates   An attestation by the executors of an external rollup.
+    evidence       A validator's misbehaviour.
+    client         The light client, which follows committee changes.
+    trust          Its starting point and the trusting period.
+    follower       The committees that a node knows.
+    chain          The steps that these verifiers share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias, TypeVar
+
+from sequencer.protocol.chain.evidence import EVIDENCE_FORMAT
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.light.certificates import VerifiedCertificate, verify_certificate
+from sequencer.protocol.light.chain import VerifiedBlock
+from sequencer.protocol.light.client import ForkError, LightClient, TrustExpiredError
+from sequencer.protocol.light.evidence import EvidenceSummary, describe_evidence, verify_evidence
+from sequencer.protocol.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
+from sequencer.protocol.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
+from sequencer.protocol.light.solvency import VerifiedSolvency, verify_solvency
+from sequencer.protocol.light.state import VerifiedMessage, VerifiedState, verify_message, verify_state_proof
+from sequencer.protocol.light.trust import TrustedEpoch
+from sequencer.protocol.results.proofs import (
+    ABSENCE_FORMAT,
+    CERTIFICATE_FORMAT,
+    INCLUSION_FORMAT,
+    LIST_FORMAT,
+    MESSAGE_FORMAT,
+    RECEIPT_FORMAT,
+)
+from sequencer.protocol.state.solvency_proof import SOLVENCY_PROOF_FORMAT
+from sequencer.protocol.state.state_proof import STATE_PROOF_FORMAT
+
+__all__ = [
+    "EvidenceSummary",
+    "FileVerifier",
+    "ForkError",
+    "LightClient",
+    "TrustExpiredError",
+    "TrustedEpoch",
+    "VerifiedAbsence",
+    "VerifiedCertificate",
+    "VerifiedFile",
+    "VerifiedInclusion",
+    "VerifiedList",
+    "VerifiedMessage",
+    "VerifiedReceipt",
+    "VerifiedSolvency",
+    "VerifiedState",
+    "describe_evidence",
+    "verify_absence",
+    "verify_certificate",
+    "verify_evidence",
+    "verify_file",
+    "verify_inclusion",
+    "verify_list",
+    "verify_message",
+    "verify_not_listed",
+    "verify_receipt",
+    "verify_solvency",
+    "verify_state_proof",
+    "verify_trusted",
+]
+
+VerifiedFile: TypeAlias = (
+    VerifiedReceipt
+    | VerifiedInclusion
+    | VerifiedList
+    | VerifiedAbsence
+    | VerifiedState
+    | VerifiedMessage
+    | VerifiedSolvency
+    | VerifiedCertificate
+    | EvidenceSummary
+)
+
+_Verified = TypeVar("_Verified", bound=VerifiedFile)
+FileVerifier: TypeAlias = Callable[[bytes, Genesis, Verifier, CommitteeSource | None], _Verified]
+
+_VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
+    RECEIPT_FORMAT: verify_receipt,
+    INCLUSION_FORMAT: verify_inclusion,
+    LIST_FORMAT: verify_list,
+    ABSENCE_FORMAT: verify_absence,
+    STATE_PROOF_FORMAT: verify_state_proof,
+    MESSAGE_FORMAT: verify_message,
+    SOLVENCY_PROOF_FORMAT: verify_solvency,
+    CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),
+    EVIDENCE_FORMAT: verify_evidence,
+}
+
+
+def verify_file(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedFile:
+    """Verify a file of any supported format, or raise `VerificationError`."""
+    for file_format, verify in _VERIFIERS.items():
+        # The format string follows a one-byte array header and a one-byte string header.
+        if data[2 : 2 + len(file_format)] == file_format.encode():
+            return verify(data, genesis, verifier, committees)
+    raise VerificationError(f"file: unknown format, expected one of {', '.join(_VERIFIERS)}", check="format")
+
+
+def verify_trusted(verify: FileVerifier[_Verified], data: bytes, light: LightClient, now_ms: int) -> _Verified:
+    """Call a `verify_*` function, and check that the signers can be trusted. Raises like `LightClient.accept`."""
+    proven = verify(data, light.genesis, light.verifier, light)
+    if isinstance(proven, VerifiedBlock):
+        light.accept(proven.certificate, proven.time_ms, now_ms)
+    return proven

@@ -1,0 +1,66 @@
+"""The steps that all proof verifiers share: decoding a file and authenticating its commitments.
+
+A commitment holds the Merkle roots of one height. A proof carries the hash chain of commitments from the height that
+it concerns up to a commitment that a quorum of validators signed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeVar
+
+from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.primitives import Height, ValidatorIndex
+
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class VerifiedBlock:
+    """The block that a proof concerns, and the certificate that authenticates it."""
+
+    height: Height
+    time_ms: int
+    certificate: CommitmentCertificate
+
+    @property
+    def certified_height(self) -> Height:
+        """The height of the signed commitment, which is `height` or later."""
+        return self.certificate.height
+
+    @property
+    def signers(self) -> tuple[ValidatorIndex, ...]:
+        """Indices in the committee of the certificate's epoch."""
+        return self.certificate.signers
+
+
+def describe_block(chain: CertifiedChain) -> tuple[Height, int, CommitmentCertificate]:
+    """Return the fields of `VerifiedBlock` for a verified chain."""
+    first = chain.commitments[0]
+    return first.height, first.time_ms, chain.certificate
+
+
+def decode_file(decode: Callable[[bytes], _T], data: bytes) -> _T:
+    """Call `decode`, converting a `DecodeError` to a `VerificationError` whose `check` is the field path."""
+    try:
+        return decode(data)
+    except DecodeError as error:
+        raise VerificationError(f"decode: {error}", check=error.path) from None
+
+
+def verify_chain(
+    chain: CertifiedChain, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> Commitment:
+    """Return the chain's first commitment, or raise `VerificationError` if this network has not certified it."""
+    chain.verify(genesis.chain_id, (committees or genesis).get_committee(chain.certificate.epoch), verifier)
+    return chain.commitments[0]
+
+
+def root_mismatch(subject: str, root: str, commitment: Commitment) -> VerificationError:
+    """Return the error for a Merkle path that does not lead to the named root of `commitment`."""
+    return VerificationError(f"{subject}: is not under the {root} root of height {commitment.height}", check=subject)

@@ -1,0 +1,121 @@
+"""Verification of inclusion proofs and receipts (A2, A8).
+
+An inclusion proof shows that a block lists an item's envelope (its kind and id), and that it lists each of the item's
+legs under the rollup that the leg addresses. A receipt also shows whether the item committed or aborted.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.committee import CommitteeSource
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.item import KINDS_WITH_LEGS
+from sequencer.protocol.items.leaves import encode_envelope_leaf, encode_leg_leaf
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light.chain import VerifiedBlock, decode_file, describe_block, root_mismatch, verify_chain
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.results.proofs import InclusionProof, Receipt
+
+
+@dataclass(frozen=True, slots=True)
+class VerifiedInclusion(VerifiedBlock):
+    """The position of an item, which may still be undecided or may have had no effect."""
+
+    kind: int
+    """An `ItemKind`, or 0 for an item that failed the stateless checks."""
+    item_id: Digest
+    index: int
+    """The item's index in the block."""
+    rollups: tuple[RollupId, ...]
+    """The rollup of each leg. Only bundles and message deliveries have legs."""
+    leg_digests: tuple[Digest, ...]
+    leg_positions: tuple[int, ...]
+    """The index of each leg in its rollup's list for this block."""
+
+
+@dataclass(frozen=True, slots=True)
+class VerifiedReceipt(VerifiedBlock):
+    """The position and final outcome of a bundle or message delivery."""
+
+    bundle_id: Digest
+    """For a delivery, the id of the message."""
+    status: Status
+    """COMMIT or ABORT."""
+    reason: str
+    index: int
+    """The item's index in the block at `height`."""
+    decided_height: Height
+    rollups: tuple[RollupId, ...]
+    """The rollup of each leg. For a delivery, the destination and the source."""
+    leg_positions: tuple[int, ...]
+    """The index of each leg in its rollup's list for the block at `height`."""
+    leg_digests: tuple[Digest, ...]
+    """For Ethereum transactions, their hashes."""
+
+
+def verify_inclusion(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedInclusion:
+    """Verify an inclusion proof file, or raise `VerificationError`."""
+    proof = decode_file(InclusionProof.from_bytes, data)
+    _verify_positions(proof, proof.item_id, verify_chain(proof.chain, genesis, verifier, committees))
+    return VerifiedInclusion(
+        *describe_block(proof.chain),
+        kind=proof.kind,
+        item_id=proof.item_id,
+        index=proof.envelope.leaf_path.index,
+        rollups=tuple(leg.inclusion.namespace for leg in proof.legs),
+        leg_digests=tuple(leg.leg_digest for leg in proof.legs),
+        leg_positions=tuple(leg.inclusion.leaf_path.index for leg in proof.legs),
+    )
+
+
+def verify_receipt(
+    data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
+) -> VerifiedReceipt:
+    """Verify a receipt file, or raise `VerificationError`."""
+    receipt = decode_file(Receipt.from_bytes, data)
+    ordered = verify_chain(receipt.chain, genesis, verifier, committees)
+    decided = receipt.chain.commitments[receipt.decided_after]
+    if receipt.outcome_path.compute_root(receipt.outcome.to_bytes()) != decided.outcome_root:
+        raise root_mismatch("outcome", "outcome", decided)
+    _verify_positions(receipt, receipt.outcome.bundle_id, ordered)
+    return VerifiedReceipt(
+        *describe_block(receipt.chain),
+        bundle_id=receipt.outcome.bundle_id,
+        status=receipt.outcome.status,
+        reason=receipt.outcome.reason,
+        index=receipt.envelope.leaf_path.index,
+        decided_height=decided.height,
+        rollups=tuple(leg.inclusion.namespace for leg in receipt.legs),
+        leg_positions=tuple(leg.inclusion.leaf_path.index for leg in receipt.legs),
+        leg_digests=tuple(leg.leg_digest for leg in receipt.legs),
+    )
+
+
+def get_transaction_hashes(proof: VerifiedInclusion | VerifiedReceipt, genesis: Genesis) -> tuple[Digest, ...]:
+    """Return the hashes of the item's Ethereum transactions, or none for another kind of item.
+
+    Each identifies the item as well as its id does, because a transaction is valid in only one bundle (A30).
+    """
+    return proof.leg_digests if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()) else ()
+
+
+def _verify_positions(proof: InclusionProof | Receipt, item_id: Digest, commitment: Commitment) -> None:
+    """Check the envelope and legs against the batch root. Leg leaves hold the leg count, so none can be omitted."""
+    if (proof.kind in KINDS_WITH_LEGS) != bool(proof.legs):
+        raise VerificationError("legs: must be present for a bundle or delivery, and absent otherwise", check="legs")
+    if proof.envelope.namespace != SYSTEM_NAMESPACE:
+        raise VerificationError("envelope: must be in namespace 0", check="envelope.namespace")
+    if proof.envelope.compute_batch_root(encode_envelope_leaf(proof.kind, item_id)) != commitment.batch_root:
+        raise root_mismatch("envelope", "batch", commitment)
+    for index, leg in enumerate(proof.legs):
+        leaf = encode_leg_leaf(item_id, index, len(proof.legs), leg.leg_digest)
+        if leg.inclusion.namespace == SYSTEM_NAMESPACE:
+            raise VerificationError(f"legs[{index}]: must not be in namespace 0", check=f"legs[{index}].namespace")
+        if leg.inclusion.compute_batch_root(leaf) != commitment.batch_root:
+            raise root_mismatch(f"legs[{index}]", "batch", commitment)

@@ -1,0 +1,149 @@
+"""Fixed protocol limits, and the configurable parameters that all nodes share through the genesis.
+
+A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. A checkpoint is a
+height whose execution result the validators sign. A bundle is an atomic group of legs, each a transaction on one
+rollup.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from sequencer.protocol.codec import U32_MAX, U64, WireStruct, convert
+from sequencer.protocol.errors import DecodeError
+
+MAX_ITEM_BYTES = 65_536
+MAX_BATCH_ITEMS = 4_096
+MAX_LEGS = 16
+"""Limit on the legs of one bundle."""
+MAX_DECIDE_WITHIN = 256
+"""Limit on the heights for which a bundle may wait for its verdicts."""
+MAX_ITEM_GAS = 8_000_000
+"""Limit on the sum of the gas limits of one Ethereum transaction or bundle (A34)."""
+MAX_COMMITTEE_SIZE = 128
+MAX_LANES_MEMORY_BYTES = 64 << 20
+"""LANE_MEM: the memory budget for pushed batches. Lanes share it equally (L3)."""
+BATCH_OVERHEAD_BYTES = 1_024
+"""Charged to that budget for each batch in addition to its payload, so that empty batches are not free."""
+
+# Upper bounds on parameters. Decoders use them as well, because they do not know the genesis.
+MAX_BATCH_PAYLOAD_BYTES = 1 << 20
+MAX_JUSTIFICATION_CERTIFICATES = 64
+MAX_LANE_ADVANCE = 16
+MAX_INCLUSION_VIEWS = 1_000
+MAX_LANE_WINDOW = 256
+MAX_UNDECIDED_PER_ROLLUP = 65_535
+MAX_STATE_BYTES = 512 << 20
+"""Half of the largest snapshot, which also holds pending items and recent outcomes."""
+
+_MINUTE_MS = 60_000
+_HOUR_MS = 60 * _MINUTE_MS
+MAX_PERIOD_MS = 2**48
+"""Limit on the length of an epoch and of the unbonding period. An epoch of this length never ends in practice."""
+
+
+class Parameters(WireStruct, frozen=True):
+    """The configurable protocol constants. The names in capitals are their symbols in specs/ordering.md.
+
+    The ranges exclude values that would make honest messages undecodable, exhaust memory or stall the network.
+    """
+
+    view_timeout_base_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 300
+    """T_BASE: the assumed bound on message delay, from which view timeouts are derived."""
+    max_view_timeout_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
+    """T_MAX: the cap on timeout backoff."""
+    pace_ms: U64 = 150
+    """T_PACE: the time between blocks under load. A leader waits less after a parent with few batches (P4)."""
+    idle_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
+    """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block."""
+    batch_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 100
+    """T_BATCH: the minimum time between a validator's batches, unless they reach the target size."""
+    have_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 200
+    """T_HAVE: the minimum interval between standalone HAVE messages, which report stored batches."""
+    batch_target_bytes: Annotated[int, Meta(ge=1, le=MAX_BATCH_PAYLOAD_BYTES)] = 430_000
+    """B_TARGET: a validator seals a batch as soon as this many bytes are waiting."""
+    max_batch_bytes: Annotated[int, Meta(ge=MAX_ITEM_BYTES + 16, le=MAX_BATCH_PAYLOAD_BYTES)] = 500_000
+    """B_MAX: the largest batch payload. It must fit the largest item."""
+    lane_window: Annotated[int, Meta(ge=1, le=MAX_LANE_WINDOW)] = 64
+    """W_LANE: the number of batches that a validator may create above its lane's finalized position."""
+    lane_window_slack: Annotated[int, Meta(ge=1, le=MAX_LANE_WINDOW)] = 16
+    """W_SLACK: the number of batches beyond that window that receivers accept."""
+    max_lane_advance: Annotated[int, Meta(ge=1, le=MAX_LANE_ADVANCE)] = 4
+    """W_ADV: the number of batches that one block may add per lane."""
+    inclusion_views: Annotated[int, Meta(ge=0, le=MAX_INCLUSION_VIEWS)] = 4
+    """T_INCL: a leader must include batches that have been widely stored for this many views. 0 disables this (V8)."""
+    tip_age_ms: Annotated[int, Meta(ge=0, le=_MINUTE_MS)] = 0
+    """T_AGE: how long a leader waits before it proposes a batch that too few validators report storing."""
+    max_clock_drift_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 500
+    """T_DRIFT: how far a proposal's timestamp may be ahead of a voter's clock."""
+    max_justification_certificates: Annotated[int, Meta(ge=1, le=MAX_JUSTIFICATION_CERTIFICATES)] = 32
+    """MAX_JUST: the number of certificates that a proposal may carry."""
+    fetch_retry_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
+    """T_FETCH: the time after which a request is retried with other peers."""
+    gossip_delay_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
+    """T_GOSSIP: a validator gossips its transactions once blocks have left out its lane for this long (O7)."""
+    rank_delay_ms: Annotated[int, Meta(ge=0, le=_HOUR_MS)] = 1_000
+    """Validators take turns to include a gossiped item. The one with rank j waits j times this long."""
+    commitment_interval_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 200
+    """The first block in each such interval of block time is a checkpoint even if it is empty (E2)."""
+    max_uncertified_commitments: Annotated[int, Meta(ge=1, le=256)] = 32
+    """Leaders propose empty blocks after this many checkpoints without a certificate."""
+    retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = 10_000
+    """RETAIN: the number of recent blocks that a node stores."""
+    max_delivery_lag: Annotated[int, Meta(ge=1, le=1_024)] = 32
+    """LAG_MAX: a leader adds no batches while its own delivery is more than this many blocks behind."""
+    snapshot_interval_heights: Annotated[int, Meta(ge=1, le=10**9)] = 1_000
+    """C_CK: nodes save a state snapshot at every multiple of this height."""
+    fee_base: U64 = 1_000
+    """The fee for every admitted bundle."""
+    fee_per_rollup_height: U64 = 10
+    """The fee per rollup that a bundle touches and per height that it remains undecided."""
+    fee_per_operation: U64 = 1
+    fee_per_byte: U64 = 1
+    """The fee per byte of a signed bundle."""
+    fee_per_work: U64 = 250
+    """The fee per unit of a bundle's work (A3) beyond the first."""
+    fee_per_state_byte: U64 = 100
+    """The fee per byte by which a bundle grows the state (A28)."""
+    max_state_bytes: Annotated[int, Meta(ge=1, le=MAX_STATE_BYTES)] = 256 << 20
+    """The size at which the state that every node holds stops growing (A28)."""
+    max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
+    """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
+    max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096
+    """Limit on all undecided items of a rollup (A3)."""
+    max_blocking_heights: Annotated[int, Meta(ge=1, le=256)] = 10
+    """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
+    fee_per_key_height: U64 = 1_000
+    """The fee per key that a slow bundle holds and per height (A25)."""
+    evm_gas_per_second: Annotated[int, Meta(ge=1, le=10**9)] = 2_000_000
+    """The gas that all embedded EVM rollups together may spend per second of block time (A34)."""
+    evm_gas_burst: Annotated[int, Meta(ge=1, le=10**9)] = 8_000_000
+    """The gas that they can save up while they are idle (A34)."""
+    evm_slow_precompiles: bool = False
+    """Enables the precompiles 0x08 to 0x0a and unbounded MODEXP. One call can then stall a node for seconds (A34)."""
+    epoch_ms: Annotated[int, Meta(ge=500, le=MAX_PERIOD_MS)] = _HOUR_MS
+    """T_EPOCH: the first block that is at least this much later than an epoch's start closes the epoch (E3)."""
+    stake_unit: Annotated[int, Meta(ge=1, le=U32_MAX)] = 1_000_000
+    """The least stake, in fee units, that gives one unit of voting power (K1)."""
+    unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
+    """How long stake can still be slashed after its validator's last epoch (K4)."""
+
+    @property
+    def evm_block_gas_limit(self) -> int:
+        """The most gas that a block can use, since its last item may overdraw the budget (A34)."""
+        return self.evm_gas_burst + MAX_ITEM_GAS
+
+    def validate(self) -> None:
+        if self.pace_ms > 2 * self.view_timeout_base_ms:
+            # A view times out after three times the base, and the leader must be allowed to propose before that.
+            raise DecodeError("pace_ms", "must be at most twice view_timeout_base_ms")
+        if self.max_pending_items_per_rollup < self.max_joint_bundles_per_rollup:
+            raise DecodeError("max_pending_items_per_rollup", "must be at least max_joint_bundles_per_rollup")
+        if self.max_view_timeout_ms < self.view_timeout_base_ms:
+            raise DecodeError("max_view_timeout_ms", "must be at least view_timeout_base_ms")
+
+    def verify(self, path: str = "parameters") -> None:
+        """Raise `DecodeError` if a node would reject these locally constructed parameters."""
+        convert(self, Parameters, path)

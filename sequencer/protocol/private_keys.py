@@ -1,0 +1,19 @@
+"""The secret keys that belong to one registration of a validator (K2)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from sequencer.protocol.crypto.signatures import Signer
+
+
+@dataclass(frozen=True, slots=True)
+class PrivateKeys:
+    """A node is a member of a committee that contains the public key of `signer`."""
+
+    signer: Signer
+    """The consensus key."""
+    l1_key: bytes | None = field(default=None, repr=False)
+    """The 32-byte secp256k1 key of `Validator.l1_address`."""
+    decryption_key: bytes | None = field(default=None, repr=False)
+    """The 32-byte secp256k1 key of `Validator.encryption_key`."""

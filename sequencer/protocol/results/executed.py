@@ -1,0 +1,92 @@
+"""The result of executing a block. The engine produces it, the store indexes it, and RPC builds proofs from it.
+
+A commitment holds the Merkle roots that result from executing a block. A namespace is a rollup or the system state. A
+bundle is an atomic group of legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle.
+Every node runs an embedded rollup, whereas only dedicated executors run an external one.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+from typing import Annotated, NamedTuple
+
+from msgspec import Meta
+
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.codec import U32, U64
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.items.attestation import Verdict
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, ReasonText, Status
+from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.protocol.primitives import Digest, Height, RollupId
+
+
+@dataclass(frozen=True, slots=True)
+class NamespaceList:
+    """The ordered leaves of one namespace under the batch root: a rollup's legs, or all items for namespace 0."""
+
+    namespace: RollupId
+    leaves: tuple[bytes, ...]
+
+
+class VerdictSource(str, enum.Enum):
+    """How a node learned a rollup's verdict."""
+
+    EMBEDDED = "embedded"
+    """The node executed the legs itself."""
+    CERTIFICATE = "certificate"
+    """The log contains a certificate from the rollup's executors."""
+
+
+class RollupVerdict(NamedTuple):
+    """Whether a bundle's legs succeeded on one rollup, as known when the bundle was decided."""
+
+    rollup: RollupId
+    verdict: Verdict | None
+    """None if the bundle aborted before this rollup had an applicable verdict."""
+    reason: ReasonText
+    """`<code>@<path>` for NO, otherwise empty."""
+    source: VerdictSource | None
+
+
+class Decision(NamedTuple):
+    """The final outcome of an admitted item, which may have been ordered in an earlier block (A8)."""
+
+    item_id: Digest
+    ordered_height: Height
+    ordered_index: U32
+    """The item's index in the block at `ordered_height`."""
+    status: Status
+    """COMMIT or ABORT."""
+    reason: ReasonText
+    fee: U64
+    """The amount that was finally burned (A17)."""
+    verdicts: Annotated[tuple[RollupVerdict, ...], Meta(max_length=MAX_LEGS)]
+    """One per rollup that the item touches, in ascending order of rollup id."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutedBlock:
+    """A block's commitment together with the data under its Merkle roots."""
+
+    header: BlockHeader
+    commitment: Commitment
+    is_checkpoint: bool
+    """Whether validators sign this commitment."""
+    results: tuple[ItemResult, ...]
+    """One per item of the block, in order."""
+    outcomes: tuple[OutcomeLeaf, ...]
+    """The leaves under the outcome root, sorted by item id."""
+    namespaces: tuple[NamespaceList, ...]
+    """The non-empty lists under the batch root, sorted by namespace."""
+    exec_entries: tuple[ExecutionEntry, ...]
+    """The leaves under the exec root, sorted by namespace."""
+    decisions: tuple[Decision, ...] = ()
+    """The details of `outcomes`, in the order in which they were decided."""
+    evm_blocks: tuple[EvmBlock, ...] = ()
+    """The blocks that embedded EVM rollups sealed, sorted by rollup. Each hash is its rollup's receipt root (A33)."""
+    plaintexts: tuple[bytes, ...] = ()
+    """The decrypted items. They precede the items of the block's batches in `results` (H8)."""

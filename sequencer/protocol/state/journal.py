@@ -1,0 +1,108 @@
+"""A revertible write buffer on top of an immutable state tree.
+
+Journals make bundles atomic (A8). Execution takes a checkpoint on every rollup that a bundle touches and reverts all of
+them unless the bundle commits. Reverting takes time proportional to the number of undone writes.
+"""
+
+from __future__ import annotations
+
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.state.state_tree import StateTree, Writes
+
+ENTRY_OVERHEAD_BYTES = 32
+"""Added to the size of every entry. It exceeds the framing and the largest amount in a snapshot."""
+MAX_CACHED_READS = 64
+
+
+def measure_entry(key: str, value: StateValue | None) -> int:
+    """Return the bytes that an entry counts towards the size of the state, or 0 if it is absent (A28)."""
+    if not value:
+        return 0
+    return ENTRY_OVERHEAD_BYTES + len(key) + (len(value) if isinstance(value, bytes) else 0)
+
+
+class _Unwritten:
+    """Marks an undo record for a key that had no buffered write."""
+
+
+_UNWRITTEN = _Unwritten()
+
+
+class Journal:
+    """Buffered writes with an undo log. Reads fall through to `base`."""
+
+    __slots__ = ("_reads", "_undo", "_writes", "base")
+
+    def __init__(self, base: StateTree) -> None:
+        self.base = base
+        self._writes: dict[str, StateValue | None] = {}
+        self._undo: list[tuple[str, StateValue | _Unwritten | None, int]] = []
+        """The key, previous buffered value and change in size of each write."""
+        self._reads: dict[str, StateValue | None] = {}
+        """Recent reads from `base`, which spare the write that follows a second walk of the tree."""
+
+    def get(self, key: str) -> StateValue | None:
+        """Return the key's current value, or None if it is absent."""
+        if key in self._writes:
+            return self._writes[key]
+        if key not in self._reads:
+            if len(self._reads) == MAX_CACHED_READS:
+                self._reads.clear()
+            self._reads[key] = self.base.get(key)
+        return self._reads[key]
+
+    def set(self, key: str, value: StateValue | None) -> None:
+        """Write a key. Zero, empty bytes and None all delete it."""
+        buffered = self._writes.get(key, _UNWRITTEN)
+        previous = self.get(key) if isinstance(buffered, _Unwritten) else buffered
+        is_same_size = value and type(value) is type(previous) is int
+        growth = 0 if is_same_size else measure_entry(key, value) - measure_entry(key, previous)
+        self._undo.append((key, buffered, growth))
+        self._writes[key] = value or None
+
+    def get_amount(self, key: str) -> int:
+        """Return the integer under a key, or 0 if it holds none."""
+        value = self.get(key)
+        return value if isinstance(value, int) else 0
+
+    def add(self, key: str, change: int) -> None:
+        """Add to the integer under a key. The caller ensures that the result is a u64."""
+        self.set(key, self.get_amount(key) + change)
+
+    def checkpoint(self) -> int:
+        """Return a marker for `revert`. It is valid until the next flush."""
+        return len(self._undo)
+
+    def revert(self, checkpoint: int) -> None:
+        """Undo all writes since the checkpoint, or raise `LocalError` if it is out of range."""
+        if not 0 <= checkpoint <= len(self._undo):
+            raise LocalError(f"checkpoint {checkpoint} is outside the journal's range 0..{len(self._undo)}")
+        # mutant: partial_revert
+        while len(self._undo) > checkpoint:
+            key, previous, _ = self._undo.pop()
+            if isinstance(previous, _Unwritten):
+                del self._writes[key]
+            else:
+                self._writes[key] = previous
+
+    def get_writes_since(self, checkpoint: int) -> dict[str, StateValue | None]:
+        """Return the current value of every key written since the checkpoint."""
+        return {key: self._writes[key] for key, _, _ in self._undo[checkpoint:]}
+
+    def list_growth_since(self, checkpoint: int) -> list[int]:
+        """Return the change in size, in bytes, that each write since the checkpoint made."""
+        return [growth for _, _, growth in self._undo[checkpoint:]]
+
+    def flush(self) -> Writes:
+        """Replace `base` with a tree that includes the buffered writes, and return those writes."""
+        writes, self._writes = self._writes, {}
+        self._undo.clear()
+        self._reads.clear()
+        self.base = self.base.update(writes)
+        return writes
+
+    @property
+    def writes(self) -> Writes:
+        """The buffered writes, ordered by each key's first write."""
+        return self._writes

@@ -1,0 +1,90 @@
+"""Proofs built from an epoch's stored claims: solvency proof files (S8), and paths for the L1 contract (B6)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Annotated, NamedTuple
+
+from msgspec import Meta
+
+from sequencer.protocol.chain.commitment import CertifiedChain
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.merkle import compute_path
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.items.assets import BALANCE_PREFIX
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.results.claims import (
+    Asset,
+    ClaimKind,
+    ClaimProof,
+    EpochClaims,
+    compute_claim_id,
+    list_asset_entries,
+)
+from sequencer.protocol.results.proofs import ProofFile
+from sequencer.protocol.state.state_proof import KeyProof
+from sequencer.protocol.state.sum_tree import SumTree
+
+SOLVENCY_PROOF_FORMAT = "ssq-solvency-1"
+
+
+class BalanceProof(NamedTuple):
+    """An account's claim on one rollup."""
+
+    rollup: RollupId
+    proof: ClaimProof
+
+
+class SolvencyProof(ProofFile, frozen=True, tag=SOLVENCY_PROOF_FORMAT):
+    """Proves that an account's balances are counted in a total that equals the asset's supply."""
+
+    chain: CertifiedChain
+    """Starts at a closing block."""
+    asset: Asset
+    account: Annotated[bytes, Meta(min_length=20, max_length=32)]
+    """An address of 32 bytes, or one of 20 bytes for ether on EVM rollups."""
+    balances: Annotated[tuple[BalanceProof, ...], Meta(min_length=1, max_length=256)]
+    asset_path: MerklePath
+    """From the asset's root and total to `claims_root`."""
+    deposits: KeyProof
+    """Proves the system key `ether_deposited`."""
+
+    def validate(self) -> None:
+        if len(self.account) != 32 and (len(self.account), self.asset) != (20, ETHER):
+            raise DecodeError("account", f"must have 32 bytes, or 20 if the asset is {ETHER}")
+        if any(first.rollup >= second.rollup for first, second in pairwise(self.balances)):
+            raise DecodeError("balances", "must be strictly ascending by rollup")
+
+
+def compute_balance_id(rollup: RollupId, asset: str, account: bytes) -> Digest:
+    """Return the id of an account's balance claim (S2)."""
+    key = make_account_key(account) if len(account) == 20 else f"{BALANCE_PREFIX}{asset}/{account.hex()}"
+    return compute_claim_id(rollup, key)
+
+
+def build_solvency_proof(
+    genesis: Genesis, claims: EpochClaims, chain: CertifiedChain, asset: str, account: bytes
+) -> SolvencyProof | None:
+    """Return the proof, or None if the account has no balance claim on the asset."""
+    if (assigned := claims.get_asset(asset)) is None:
+        return None
+    tree, balances = SumTree(assigned.leaves, assigned.subtree_roots), []
+    for rollup in genesis.rollups:
+        if (index := assigned.find(ClaimKind.BALANCE, compute_balance_id(rollup.id, asset, account))) is not None:
+            balances.append(BalanceProof(rollup.id, tree.prove(index)))
+    if not balances:
+        return None
+    entries, position = list_asset_entries(claims.assets), claims.assets.index(assigned)
+    path = MerklePath(position, len(entries), compute_path(entries, position))
+    return SolvencyProof(chain, asset, account, tuple(balances), path, KeyProof.from_bytes(claims.deposits_proof))
+
+
+def iterate_payable(claims: EpochClaims, payee: bytes, start: int = 0) -> Iterator[tuple[int, ClaimProof]]:
+    """Yield the index and proof of each claim on ether with this payee, from index `start` on, withdrawals first."""
+    if (assigned := claims.get_asset(ETHER)) is not None:
+        tree = SumTree(assigned.leaves, assigned.subtree_roots)
+        yield from ((index, tree.prove(index)) for index in assigned.find_payable(payee, start))

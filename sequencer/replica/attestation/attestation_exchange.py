@@ -1,0 +1,138 @@
+"""Connect a replica to the executor votes of external rollups (A9, A14).
+
+An executor vote is a signed attestation, such as a rollup's verdict on a bundle. Executors gossip their own votes and
+use those of other rollups to refine their predictions. Validators aggregate votes into certificates and put them in
+their lanes. Other full nodes ignore votes.
+
+An external rollup is run by dedicated nodes, its executors, instead of the validators. A lane is one validator's hash
+chain of batches. A bundle is an atomic cross-rollup transaction. A verdict is one rollup's YES or NO on a bundle.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import asdict
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.host.effects import CallClient, PublishExecutorVotes
+from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import Instant, TableBounds
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
+from sequencer.replica.attestation.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
+from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.relays.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
+
+
+class AttestationExchange:
+    """Owns the vote pool, the inclusion of certificates and, on an executor, the attester."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        verifier: Verifier,
+        has_validator_keys: bool,
+        identity: ExecutorIdentity | None,
+        engine: ExecutionEngine,
+        inclusion: RankedInclusion,
+    ) -> None:
+        self._genesis = genesis
+        self._engine = engine
+        self._is_listening = bool(genesis.item_rules.executor_sets) and (has_validator_keys or identity is not None)
+        own_rollup = None if identity is None else identity.rollup
+        self._pool = AttestationPool(genesis, verifier, engine, own_rollup, has_validator_keys)
+        self._inclusion = inclusion
+        self._attester = None if identity is None else Attester(identity, genesis, engine)
+        self._state_changed = True
+
+    def rebind(self, engine: ExecutionEngine) -> None:
+        """Switch to the engine of a snapshot, or offer the certificates to the lane of a new epoch (R2, E5)."""
+        if engine is not self._engine:
+            self._engine = engine
+            self._pool.rebind(engine)
+            if self._attester is not None:
+                self._attester.rebind(engine)
+        self._state_changed = True
+
+    def get_status(self) -> ExecutorStatus | None:
+        """Return the executor's status, or None if this node is not an executor."""
+        return None if self._attester is None else self._attester.get_status()
+
+    @property
+    def client(self) -> ClientSession | None:
+        """The session with this executor's execution client, if it has one."""
+        return None if self._attester is None else self._attester.client
+
+    def on_client_response(self, response: ClientResponded) -> None:
+        """Process a response of the execution client."""
+        if self._attester is not None:
+            self._attester.on_client_response(response)
+
+    def get_bounds(self) -> TableBounds:
+        """Return the size and limit of each table (I11)."""
+        voted, runs = (0, 0) if self._attester is None else self._attester.sizes
+        undecided = self._genesis.parameters.max_pending_items_per_rollup
+        return {
+            **self._pool.get_bounds(),
+            "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
+            "client_results": (self.client.cached_results if self.client else 0, undecided * MAX_VOTES_PER_BUNDLE),
+            "bundles_voted": (voted, undecided),
+            "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
+        }
+
+    def get_counters(self) -> dict[str, int]:
+        """Return event counts for the replica's statistics."""
+        withheld = 0 if self._attester is None else self._attester.withheld
+        return {
+            **{f"executor_votes_{name}": value for name, value in asdict(self._pool.counters).items()},
+            "executor_votes_withheld": withheld,
+            "certificates_included": self._inclusion.included,
+            "certificates_postponed": self._inclusion.postponed,
+        }
+
+    def on_votes(self, votes: Iterable[ExecutorVote]) -> None:
+        """Add gossiped votes to the pool if this node has a use for them."""
+        if self._is_listening:
+            self._pool.on_votes(votes)
+
+    def on_batch(self, items: Iterable[CheckedItem]) -> None:
+        """Record the certificates in a batch, so that this validator does not immediately duplicate them."""
+        seen = [compute_subject(item.attestation) for item in items if isinstance(item, ExecutorCertificate)]
+        self._inclusion.on_seen(seen, self._engine.height)
+
+    def on_connected(self) -> None:
+        """Schedule outstanding votes for republication, since the new peer may have missed them."""
+        if self._attester is not None:
+            self._attester.on_connected()
+
+    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
+        """Update the pool and the attester after a block containing `items` was executed."""
+        self._state_changed = True
+        self._pool.on_executed([decision.item_id for decision in executed.decisions])
+        if self._attester is not None:
+            self._attester.on_executed(executed, items)
+
+    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallClient]:
+        """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
+
+        `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
+        bundles it sees as pending have probably been decided.
+        """
+        effects: list[PublishExecutorVotes | CallClient] = []
+        if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
+            votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
+            self._pool.on_votes(votes)
+            effects.extend(pack_votes(votes))
+        if self.client is not None and (call := self.client.poll()) is not None:
+            effects.append(CallClient(call))
+        candidates = self._pool.drain_new_candidates()
+        if self._state_changed:
+            self._state_changed = False
+            self._inclusion.include(self._pool.get_candidates(), self._engine.height, now)
+        elif candidates:
+            self._inclusion.include_more(candidates, self._engine.height, now)
+        return effects

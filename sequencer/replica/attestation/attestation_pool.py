@@ -1,0 +1,378 @@
+"""Aggregate executor votes into certificates (A9, A14).
+
+An executor votes by signing an attestation: a verdict on a bundle, its rollup's roots or a heartbeat. If a rollup
+tolerates f_r Byzantine executors, f_r + 1 matching votes form a certificate. `AttestationExchange` feeds the pool and
+puts its certificates in the validator's lane.
+
+A verdict depends on an assumption about earlier bundles, so an executor may vote on one bundle several times. A
+certificate is a candidate for the log if it would take effect now, and either f_r + 1 executors still support it or the
+log has confirmed its assumption. All limits are per executor, so one cannot evict another's votes.
+
+Executors are dedicated nodes that run a rollup in place of the validators. A bundle is an atomic group of legs, each a
+transaction on one rollup. A verdict is one rollup's YES or NO on a bundle. A heartbeat shows that executors are running
+again after a missed deadline. A lane is one validator's hash chain of batches.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    AttestationKind,
+    ExecutorVote,
+    Verdict,
+    VerdictAttestation,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.item import compute_item_id
+from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId, Signature, TableBounds
+from sequencer.replica.relays.ranked_inclusion import InclusionCandidate
+
+MAX_VOTES_PER_BUNDLE = 8
+"""The limit on one executor's stored votes for one bundle. The oldest is evicted."""
+MAX_VOTES_PER_EXECUTOR = 8_192
+"""The limit on one executor's stored votes. The least recently received is evicted."""
+MAX_OUTPUTS_PER_EXECUTOR = 65_536
+"""The limit on leg outputs across one executor's stored votes. One vote can carry 1,024."""
+MAX_VERIFIED_PER_EXECUTOR = 2_048
+"""The limit on one executor's verified votes per block. Further votes are dropped until they are republished."""
+MAX_EARLY_PER_EXECUTOR = MAX_VERIFIED_PER_EXECUTOR // 2
+"""The part of that budget available to votes on bundles that are not pending on this node.
+
+Such a vote may be early, but it may also be a replay of a vote on a bundle that was decided long ago.
+"""
+RETENTION_HEIGHTS = 64
+"""Votes on roots and heartbeats are pruned after this many blocks."""
+
+RollupBundle = tuple[RollupId, Digest]
+"""A rollup id and a bundle id."""
+
+
+class ExecutedStateView(Protocol):
+    """The queries that the pool makes to the execution engine."""
+
+    @property
+    def height(self) -> Height: ...
+
+    def check_certificate(self, attestation: Attestation) -> Rejection | None: ...
+
+    def get_decided_status(self, bundle_id: Digest) -> Status | None: ...
+
+    def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool: ...
+
+    def get_deadline(self, item_id: Digest) -> Height | None: ...
+
+
+@dataclass(slots=True)
+class _Tally:
+    """The votes for one attestation."""
+
+    attestation: Attestation
+    threshold: int
+    signatures: dict[int, Signature] = field(default_factory=dict)
+    supporters: set[int] = field(default_factory=set)
+    """The executors whose latest vote on the bundle is this attestation."""
+    certificate: InclusionCandidate | None = None
+    """Built from the first f_r + 1 votes."""
+
+    @property
+    def is_supported(self) -> bool:
+        """Whether the attestation is certified and is still the latest vote of enough executors."""
+        return self.certificate is not None and len(self.supporters) >= self.threshold
+
+
+@dataclass(slots=True)
+class AttestationCounters:
+    """Vote counts for the replica's statistics."""
+
+    received: int = 0
+    stored: int = 0
+    rejected: int = 0
+    """Votes with an unknown executor or an invalid signature."""
+    postponed: int = 0
+    """Votes dropped because the executor's verification budget was exhausted."""
+    replaced: int = 0
+    """Votes evicted by `MAX_VOTES_PER_BUNDLE`."""
+    evicted: int = 0
+    """Votes evicted by `MAX_VOTES_PER_EXECUTOR` or `MAX_OUTPUTS_PER_EXECUTOR`."""
+    certificates: int = 0
+
+
+class AttestationPool:
+    """Stores verified executor votes, grouped by attestation."""
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        verifier: Verifier,
+        state: ExecutedStateView,
+        own_rollup: RollupId | None,
+        has_lane: bool,
+    ) -> None:
+        """An executor without a lane ignores votes for `own_rollup`, because it computes those results itself."""
+        self._genesis = genesis
+        self._verifier = verifier
+        self._state = state
+        self._ignored_rollup = None if has_lane else own_rollup
+        self._tallies: dict[Digest, _Tally] = {}
+        self._by_bundle: dict[RollupBundle, list[_Tally]] = {}
+        self._certified: dict[Digest, _Tally] = {}
+        self._expiring: dict[Digest, _Tally] = {}
+        """The tallies of roots and heartbeats, which expire by height."""
+        self._newest: dict[tuple[RollupId, AttestationKind], Height] = {}
+        """The height of the latest certified roots and heartbeat, which supersede older ones."""
+        self._by_executor: dict[tuple[RollupId, int], OrderedDict[Digest, None]] = {}
+        self._outputs: Counter[tuple[RollupId, int]] = Counter()
+        """The number of leg outputs in each executor's stored votes."""
+        self._verified: Counter[tuple[RollupId, int]] = Counter()
+        """The number of each executor's votes verified since the last block."""
+        self._newly_supported: list[_Tally] = []
+        self._prediction_changed = False
+        self.counters = AttestationCounters()
+
+    def rebind(self, state: ExecutedStateView) -> None:
+        """Switch to the state installed by state sync and prune the bundles that it has decided (R2)."""
+        self._state = state
+        for rollup, bundle_id in list(self._by_bundle):
+            if state.get_decided_status(bundle_id) is not None:
+                self._remove_bundle((rollup, bundle_id))
+
+    def get_bounds(self) -> TableBounds:
+        """Return the size and limit of each table, using the largest of the per-executor tables (I11)."""
+        executors = sum(len(rollup.executors) for rollup in self._genesis.rollups)
+        variants = max((max(_count_signers(tallies).values()) for tallies in self._by_bundle.values()), default=0)
+        return {
+            "votes_per_executor": (max(map(len, self._by_executor.values()), default=0), MAX_VOTES_PER_EXECUTOR),
+            "votes_per_bundle_and_executor": (variants, MAX_VOTES_PER_BUNDLE),
+            "outputs_per_executor": (max(self._outputs.values(), default=0), MAX_OUTPUTS_PER_EXECUTOR),
+            "attestations": (len(self._tallies), executors * MAX_VOTES_PER_EXECUTOR),
+        }
+
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[VerdictAttestation]:
+        """Return the rollup's certified verdicts on a bundle under all assumptions (A14)."""
+        tallies = self._by_bundle.get((rollup, bundle_id), ())
+        found = [tally.attestation for tally in tallies if tally.certificate is not None]
+        return [attestation for attestation in found if isinstance(attestation, VerdictAttestation)]
+
+    def drain_new_candidates(self) -> list[InclusionCandidate]:
+        """Return the certificates that have become candidates for the log since the last call."""
+        if not self._newly_supported:
+            return []
+        tallies, self._newly_supported = self._newly_supported, []
+        return list(self._select(tallies))
+
+    def pop_prediction_changed(self) -> bool:
+        """Return whether a verdict certified since the last call could change a prediction.
+
+        Speculation assumes YES by default, so only a NO or a verdict with outputs can do so.
+        """
+        changed, self._prediction_changed = self._prediction_changed, False
+        return changed
+
+    def on_votes(self, votes: Iterable[ExecutorVote]) -> None:
+        """Add the votes of one gossip message, or this node's own votes.
+
+        The first invalid signature discards the remaining votes, so a message wastes at most one verification.
+        """
+        for vote in votes:
+            self.counters.received += 1
+            if self._is_known(vote):
+                self._record_latest(vote)
+            elif self._is_useful(vote):
+                if not self._verify(vote):
+                    self.counters.rejected += 1
+                    return
+                self._store(vote)
+                self._record_latest(vote)
+
+    def on_executed(self, decided: Iterable[Digest]) -> None:
+        """Reset the verification budgets and prune expired votes and those on the `decided` bundles."""
+        self._verified.clear()
+        for bundle_id in decided:
+            for rollup in self._genesis.item_rules.executor_sets:
+                self._remove_bundle((rollup, bundle_id))
+        floor = self._state.height - RETENTION_HEIGHTS
+        for tally in [tally for tally in self._expiring.values() if tally.attestation.number <= floor]:
+            self._remove(tally)
+
+    def get_candidates(self) -> Iterator[InclusionCandidate]:
+        """Yield every certificate that should be put in the log now."""
+        return self._select(self._certified.values())
+
+    def _select(self, tallies: Iterable[_Tally]) -> Iterator[InclusionCandidate]:
+        for tally in tallies:
+            attestation, certificate = tally.attestation, tally.certificate
+            is_newest = attestation.number >= self._newest.get((attestation.rollup, attestation.KIND), 0)
+            is_current = is_newest and (tally.is_supported or self._is_assumption_final(attestation))
+            if is_current and certificate is not None and self._state.check_certificate(attestation) is None:
+                yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
+
+    def _get_urgent_height(self, attestation: Attestation) -> Height | None:
+        """Return the height from which further delay would let faulty leaders force a timeout (A21)."""
+        deadline = None
+        if isinstance(attestation, VerdictAttestation):
+            deadline = self._state.get_deadline(attestation.bundle_id)
+        return None if deadline is None else deadline - self._genesis.item_rules.min_decide_within + 1
+
+    def _is_assumption_final(self, attestation: Attestation) -> bool:
+        """Return whether the log has fixed the bundle's assumption.
+
+        From then on the order of an executor's votes is ignored, so replayed votes cannot hide the right verdict.
+        """
+        if not isinstance(attestation, VerdictAttestation):
+            return False
+        return self._state.is_assumption_final(attestation.bundle_id, attestation.rollup)
+
+    def _is_known(self, vote: ExecutorVote) -> bool:
+        """Return whether this exact vote is stored and therefore already verified."""
+        tally = self._tallies.get(vote.attestation.digest)
+        return tally is not None and tally.signatures.get(vote.executor) == vote.signature
+
+    def _is_useful(self, vote: ExecutorVote) -> bool:
+        """Return whether the vote is still relevant and within its executor's verification budget."""
+        attestation = vote.attestation
+        if attestation.rollup == self._ignored_rollup:
+            return False
+        max_verified = MAX_EARLY_PER_EXECUTOR if self._is_early(attestation) else MAX_VERIFIED_PER_EXECUTOR
+        if self._verified[attestation.rollup, vote.executor] >= max_verified:
+            self.counters.postponed += 1
+            return False
+        if not isinstance(attestation, VerdictAttestation):
+            return attestation.height > self._state.height - RETENTION_HEIGHTS
+        if self._is_assumption_final(attestation):
+            return self._state.check_certificate(attestation) is None
+        return self._state.get_decided_status(attestation.bundle_id) is None
+
+    def _is_early(self, attestation: Attestation) -> bool:
+        """Return whether this is a verdict on a bundle that is not pending on this node."""
+        return isinstance(attestation, VerdictAttestation) and self._state.get_deadline(attestation.bundle_id) is None
+
+    def _verify(self, vote: ExecutorVote) -> bool:
+        try:
+            vote.verify(self._genesis, self._verifier)
+        except PeerError:
+            return False
+        self._verified[vote.attestation.rollup, vote.executor] += 1
+        return True
+
+    def _store(self, vote: ExecutorVote) -> None:
+        attestation = vote.attestation
+        self._evict_for(vote)
+        tally = self._tallies.get(attestation.digest)
+        if tally is None:
+            tally = _Tally(attestation, self._genesis.item_rules.executor_sets[attestation.rollup].threshold)
+            self._tallies[attestation.digest] = tally
+            if isinstance(attestation, VerdictAttestation):
+                self._by_bundle.setdefault((attestation.rollup, attestation.bundle_id), []).append(tally)
+            else:
+                self._expiring[attestation.digest] = tally
+        key = (attestation.rollup, vote.executor)
+        if vote.executor not in tally.signatures:
+            self._by_executor.setdefault(key, OrderedDict())[attestation.digest] = None
+            self._outputs[key] += _count_outputs(attestation)
+        tally.signatures[vote.executor] = vote.signature
+        self.counters.stored += 1
+        if tally.certificate is None and len(tally.signatures) >= tally.threshold:
+            self._certify(tally)
+
+    def _certify(self, tally: _Tally) -> None:
+        votes = [ExecutorVote(tally.attestation, executor, s) for executor, s in tally.signatures.items()]
+        certificate = make_executor_certificate(votes)
+        item = certificate.item_bytes
+        tally.certificate = InclusionCandidate(
+            compute_subject(tally.attestation), compute_item_id(item, certificate), item
+        )
+        attestation = tally.attestation
+        self._certified[attestation.digest] = tally
+        if not isinstance(attestation, VerdictAttestation):
+            key = (attestation.rollup, attestation.KIND)
+            self._newest[key] = max(attestation.height, self._newest.get(key, 0))
+        self._prediction_changed |= _changes_prediction(attestation)
+        self.counters.certificates += 1
+
+    def _record_latest(self, vote: ExecutorVote) -> None:
+        """Record this as the executor's latest vote and move it to the end of the eviction order."""
+        tally, attestation = self._tallies[vote.attestation.digest], vote.attestation
+        self._by_executor[attestation.rollup, vote.executor].move_to_end(attestation.digest)
+        if isinstance(attestation, VerdictAttestation):
+            for other in self._by_bundle[attestation.rollup, attestation.bundle_id]:
+                other.supporters.discard(vote.executor)
+        tally.supporters.add(vote.executor)
+        if len(tally.supporters) == tally.threshold and tally.is_supported:
+            self._newly_supported.append(tally)
+
+    def _evict_for(self, vote: ExecutorVote) -> None:
+        """Evict older votes of the same executor until the new vote fits."""
+        attestation, executor = vote.attestation, vote.executor
+        if isinstance(attestation, VerdictAttestation):
+            tallies = self._by_bundle.get((attestation.rollup, attestation.bundle_id), ())
+            own = [tally for tally in tallies if executor in tally.signatures]
+            if len(own) >= MAX_VOTES_PER_BUNDLE:
+                self._drop_vote(own[0], executor)
+                self.counters.replaced += 1
+        key = (attestation.rollup, executor)
+        stored, count = self._by_executor.get(key, OrderedDict()), _count_outputs(attestation)
+        while len(stored) >= MAX_VOTES_PER_EXECUTOR or self._outputs[key] + count > MAX_OUTPUTS_PER_EXECUTOR:
+            self._drop_vote(self._tallies[next(iter(stored))], executor)
+            self.counters.evicted += 1
+
+    def _drop_vote(self, tally: _Tally, executor: int) -> None:
+        """Remove one vote. An existing certificate remains until the tally has no votes left."""
+        del tally.signatures[executor]
+        tally.supporters.discard(executor)
+        self._release(tally, executor)
+        if not tally.signatures:
+            self._remove(tally)
+
+    def _release(self, tally: _Tally, executor: int) -> None:
+        key = (tally.attestation.rollup, executor)
+        del self._by_executor[key][tally.attestation.digest]
+        self._outputs[key] -= _count_outputs(tally.attestation)
+
+    def _remove_bundle(self, pair: RollupBundle) -> None:
+        for tally in list(self._by_bundle.get(pair, ())):
+            self._remove(tally)
+
+    def _remove(self, tally: _Tally) -> None:
+        attestation = tally.attestation
+        del self._tallies[attestation.digest]
+        self._certified.pop(attestation.digest, None)
+        for executor in tally.signatures:
+            self._release(tally, executor)
+        if isinstance(attestation, VerdictAttestation):
+            pair = (attestation.rollup, attestation.bundle_id)
+            self._by_bundle[pair].remove(tally)
+            if not self._by_bundle[pair]:
+                del self._by_bundle[pair]
+        else:
+            del self._expiring[attestation.digest]
+
+
+def compute_subject(attestation: Attestation) -> Digest:
+    """Return the key that ranks validators for inclusion. A rollup's verdicts on one bundle share a key."""
+    if isinstance(attestation, VerdictAttestation):
+        return hash_tagged(Tag.RANK, attestation.bundle_id, attestation.rollup.to_bytes(4, "big"))
+    return attestation.digest
+
+
+def _changes_prediction(attestation: Attestation) -> bool:
+    return isinstance(attestation, VerdictAttestation) and (
+        attestation.verdict is Verdict.NO or bool(attestation.outputs)
+    )
+
+
+def _count_outputs(attestation: Attestation) -> int:
+    return len(attestation.outputs) if isinstance(attestation, VerdictAttestation) else 0
+
+
+def _count_signers(tallies: Iterable[_Tally]) -> Counter[int]:
+    return Counter(executor for tally in tallies for executor in tally.signatures)

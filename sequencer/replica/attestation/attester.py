@@ -1,0 +1,269 @@
+"""Sign and republish the attestations of an external rollup's executor (A9, A11-A14).
+
+`AttestationExchange` drives the attester, which signs three kinds of attestation:
+
+* A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
+* The rollup's roots at checkpoints, which make its state and outgoing messages provable.
+* A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
+
+An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
+and they need no vote log to restart safely.
+
+An external rollup is run by dedicated nodes, its executors, instead of the validators. A checkpoint is a height whose
+execution result the validators sign. A bundle is an atomic cross-rollup transaction. A verdict's assumption is a hash
+of the earlier outcomes and inputs that it relies on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.host.effects import PublishExecutorVotes
+from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    AttestationKind,
+    ExecutorCertificate,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+    compute_attestation_signing_bytes,
+)
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
+from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+
+REPUBLISH_HEIGHTS = 4
+"""A verdict that has not reached the log is republished after this many blocks."""
+HEARTBEAT_HEIGHTS = 2
+"""Heartbeats are signed at multiples of this height, so that all executors sign the same ones."""
+MAX_ROOTS_AGE_HEIGHTS = 64
+"""Unchanged roots are certified again after this many blocks, because proofs can refer back only 256 blocks."""
+MAX_PUBLICATION_BYTES = 48 << 10
+"""The limit on the encoded votes in one gossip message."""
+MAX_PASSES_PER_BLOCK = 32
+"""The limit on speculation passes between two blocks, which other rollups' votes can trigger (A14)."""
+MAX_VISITS_PER_BLOCK = 8_192
+"""No further pass starts once this many pending items have been visited since the last block (16 µs or more each)."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorIdentity:
+    """The external rollup that a node attests for, and the key that it signs with (A9)."""
+
+    rollup: RollupId
+    index: int
+    """The node's position in the rollup's executor set."""
+    signer: Signer
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorStatus:
+    """An executor's state as shown in the node status."""
+
+    rollup: RollupId
+    index: int
+    resolved_height: Height
+    """The greatest height up to which the rollup has no undecided item."""
+    is_suspended: bool
+    is_frozen: bool
+    """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
+    dispute: str | None = None
+    """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
+    client_error: str | None = None
+    """Why the rollup's execution client is unavailable, until it has caught up again (A37)."""
+
+
+@dataclass(slots=True)
+class _LatestVote:
+    """This executor's latest vote on one bundle."""
+
+    vote: ExecutorVote
+    published: Height
+    """The executed height at which the vote was last published."""
+    count: int
+    """The number of votes on the bundle published at that height."""
+
+
+class Attester:
+    """Produces the votes of one executor, within the limits that other nodes will verify."""
+
+    def __init__(self, identity: ExecutorIdentity, genesis: Genesis, engine: ExecutionEngine) -> None:
+        """`engine` must execute the rollup named by `identity`."""
+        self._identity = identity
+        self._genesis = genesis
+        self._engine = engine
+        self._speculation = Speculation(genesis, engine, identity.rollup)
+        has_client = identity.rollup in genesis.item_rules.client_rollups.values()
+        self.client = ClientSession(engine, identity.rollup) if has_client else None
+        """Set if an execution client runs the rollup. An executor never uses state sync, so `rebind` ignores it."""
+        self._signed: dict[Digest, _LatestVote] = {}
+        self._due: dict[AttestationKind, Attestation] = {}
+        """The latest roots and heartbeat that are waiting to be signed."""
+        self._state_changed = True
+        self._activity_height = engine.height
+        """The latest height that decided an item or ordered anything other than roots."""
+        self._votes_published = 0
+        """The number of votes published since the last block."""
+        self._passes = 0
+        """The number of speculation passes since the last block."""
+        self._visits = 0
+        """The number of pending items visited in those passes."""
+        self.withheld = 0
+        """The number of votes postponed to the next block by a rate limit."""
+
+    @property
+    def rollup(self) -> RollupId:
+        """The rollup that this executor attests for."""
+        return self._identity.rollup
+
+    @property
+    def sizes(self) -> tuple[int, int]:
+        """The number of undecided bundles voted on, and the number of cached speculative runs."""
+        return len(self._signed), self._speculation.size
+
+    def get_status(self) -> ExecutorStatus:
+        """Return the executor's current status."""
+        rollup, engine = self._identity.rollup, self._engine
+        verdicts = [each for each in engine.disputes if isinstance(each.certificate.attestation, VerdictAttestation)]
+        disputes = verdicts or engine.disputes
+        return ExecutorStatus(
+            rollup,
+            self._identity.index,
+            engine.get_resolved_height(rollup),
+            engine.is_suspended(rollup),
+            not self._can_attest(),
+            disputes[-1].describe(self._genesis) if disputes else None,
+            None if self.client is None else self.client.error,
+        )
+
+    def _can_attest(self) -> bool:
+        """Return whether this node has the rollup's state and the log has never contradicted it (A12)."""
+        rollup = self._identity.rollup
+        return rollup in self._engine.local_rollups and not self._engine.is_frozen(rollup)
+
+    def rebind(self, engine: ExecutionEngine) -> None:
+        """Switch to the engine that was rebuilt after state sync (R2)."""
+        self._engine = engine
+        self._speculation = Speculation(self._genesis, engine, self._identity.rollup)
+        self._state_changed = True
+
+    def on_connected(self) -> None:
+        """Republish all outstanding verdicts after the next block, since a new peer may have missed them."""
+        for signed in self._signed.values():
+            signed.published = -REPUBLISH_HEIGHTS
+
+    def on_client_response(self, response: ClientResponded) -> None:
+        """Pass on the execution client's response, which may enable further votes."""
+        assert self.client is not None
+        self.client.on_response(response)
+        self._state_changed = True
+
+    def on_executed(self, executed: ExecutedBlock, items: Iterable[CheckedItem]) -> None:
+        """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13).
+
+        A block that contains only certified roots does not count as activity. Otherwise each certificate would trigger
+        another one.
+        """
+        for decision in executed.decisions:
+            self._signed.pop(decision.item_id, None)
+        if self.client is not None:
+            self.client.on_executed()
+        self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
+        rollup, height = self._identity.rollup, executed.header.height
+        roots = self._engine.get_local_entry(rollup)
+        if executed.decisions or not all(map(_is_root, items)):
+            self._activity_height = height
+        if not self._can_attest():
+            return
+        certified = self._engine.get_certified_height(rollup)
+        are_roots_due = certified < self._activity_height or certified + MAX_ROOTS_AGE_HEIGHTS <= height
+        if executed.is_checkpoint and roots is not None and are_roots_due:
+            self._due[AttestationKind.ROOT] = RootAttestation(
+                rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
+            )
+        if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
+            self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
+
+    def sign_due_votes(self, certified: CertifiedVerdicts, verdicts_changed: bool) -> list[ExecutorVote]:
+        """Return the new and republished votes to gossip.
+
+        Verdicts are predicted again after each block. They are also predicted again, within a budget, if
+        `verdicts_changed` reports that other rollups have added relevant verdicts to `certified`.
+        """
+        has_budget = self._passes < MAX_PASSES_PER_BLOCK and self._visits < MAX_VISITS_PER_BLOCK
+        if not (self._state_changed or (verdicts_changed and has_budget)) or not self._can_attest():
+            return []
+        self._passes += 1
+        self._visits += len(self._engine.pending)
+        votes: list[ExecutorVote] = []
+        if self.client is None or self.client.has_confirmed_head:
+            votes.extend(map(self._sign, self._due.values()))
+            self._due.clear()
+        self._votes_published += len(votes)
+        for verdict in self._speculation.predict(certified):
+            vote = self._vote(verdict)
+            if vote is not None:
+                votes.append(vote)
+        if self.client is not None:
+            self.client.on_predicted(self._speculation.scratch_vm)
+        if self._state_changed:
+            votes.extend(self._republish())
+        self._state_changed = False
+        return votes
+
+    def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
+        """Sign a verdict unless it equals the latest vote on its bundle or a rate limit applies."""
+        signed, height = self._signed.get(verdict.bundle_id), self._engine.height
+        if signed is not None and signed.vote.attestation.digest == verdict.digest:
+            return None
+        count = 0 if signed is None or signed.published < height else signed.count
+        if count >= MAX_VOTES_PER_BUNDLE or self._votes_published >= MAX_VERIFIED_PER_EXECUTOR:
+            self.withheld += 1
+            return None
+        self._votes_published += 1
+        vote = self._sign(verdict)
+        self._signed[verdict.bundle_id] = _LatestVote(vote, height, count + 1)
+        return vote
+
+    def _republish(self) -> Iterator[ExecutorVote]:
+        """Yield the overdue votes that would still take effect."""
+        height = self._engine.height
+        for signed in self._signed.values():
+            if height >= signed.published + REPUBLISH_HEIGHTS and self._votes_published < MAX_VERIFIED_PER_EXECUTOR:
+                signed.published, signed.count = height, 1
+                if self._engine.check_certificate(signed.vote.attestation) is None:
+                    self._votes_published += 1
+                    yield signed.vote
+
+    def _sign(self, attestation: Attestation) -> ExecutorVote:
+        message = compute_attestation_signing_bytes(self._genesis.chain_id, attestation)
+        return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
+
+
+def _is_root(item: CheckedItem) -> bool:
+    return isinstance(item, ExecutorCertificate) and isinstance(item.attestation, RootAttestation)
+
+
+def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:
+    """Split votes into gossip messages of at most `MAX_PUBLICATION_BYTES`, preserving their order."""
+    packed: list[PublishExecutorVotes] = []
+    current: list[ExecutorVote] = []
+    size = 0
+    for vote in votes:
+        length = len(encode(vote))
+        if current and size + length > MAX_PUBLICATION_BYTES:
+            packed.append(PublishExecutorVotes(tuple(current)))
+            current, size = [], 0
+        current.append(vote)
+        size += length
+    return [*packed, PublishExecutorVotes(tuple(current))] if current else packed

@@ -1,0 +1,281 @@
+"""Predict an external rollup's verdicts so that its executors can vote before earlier bundles are decided (A14).
+
+A bundle's verdict depends on its ancestors, which are the earlier unresolved items that access the same state. Waiting
+for each ancestor would cost a consensus round trip per bundle. Instead, `Attester` calls `Speculation.predict`, which
+executes the pending items in log order on scratch copies of the state. It assumes that a bundle commits unless there is
+a known reason for it to abort.
+
+Each verdict includes its assumption, a digest of the ancestor outcomes and inputs that it used. The log applies a
+verdict only if the assumption proves true, so a wrong prediction costs another vote but never causes a wrong outcome.
+
+An external rollup is run by dedicated nodes, its executors, instead of the validators. Its verdict is YES or NO for its
+legs, the parts of a bundle that run on that rollup. A bundle is decided once all its legs commit or all abort.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, Protocol, TypeAlias
+
+from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.messaging.deliveries import apply_delivery
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.attestation import (
+    AncestorOutcome,
+    LegOutput,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+)
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, RollupId, StateValue
+from sequencer.vm.evaluation import RollupResult, evaluate, make_rollup_result, select_outputs
+from sequencer.vm.interface import VM, BlockContext, Outputs
+
+AncestorOutcomes: TypeAlias = tuple[AncestorOutcome, ...]
+"""The actual or predicted outcomes of an item's direct ancestors on one rollup."""
+BundleRollup: TypeAlias = tuple[Digest, RollupId]
+"""A bundle id and a rollup id."""
+
+
+class CertifiedVerdicts(Protocol):
+    """A source of verdicts that are certified but may not be in the log yet."""
+
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]: ...
+
+
+class SpeculativeRun(NamedTuple):
+    """The result of running a bundle's legs on one local rollup, with the assumptions used."""
+
+    ancestors: AncestorOutcomes
+    inputs: tuple[LegOutput, ...] | None
+    """The values read from legs on other rollups, or None if some are unknown (A15)."""
+    result: RollupResult
+    exports: Mapping[int, Outputs]
+    """The outputs of the completed legs by leg index."""
+    writes: Mapping[str, StateValue | None]
+
+
+class SpeculationPass:
+    """The state accumulated during one pass over the pending items."""
+
+    def __init__(
+        self,
+        vms: Mapping[RollupId, VM],
+        previous_runs: Mapping[BundleRollup, SpeculativeRun],
+        certified: CertifiedVerdicts,
+    ) -> None:
+        self.vms = vms
+        """A scratch VM for each rollup that this node executes."""
+        self.previous_runs = previous_runs
+        """The previous pass's runs, which are reused if their assumptions are unchanged."""
+        self.certified = certified
+        self.statuses: dict[Digest, Status] = {}
+        self.outcomes: dict[BundleRollup, AncestorOutcome] = {}
+        """The predicted outcome of each visited item. An item is absent if one of its dependencies is unknown."""
+
+    def get_ancestor_outcomes(self, participant: ParticipantRecord) -> AncestorOutcomes | None:
+        """Return the outcomes of an item's direct ancestors on one rollup, or None if any is unknown."""
+        ancestors: list[AncestorOutcome] = []
+        for ancestor in participant.ancestors:
+            outcome = self._get_outcome(ancestor, participant.rollup)
+            if outcome is None:
+                return None
+            ancestors.append(outcome)
+        return tuple(ancestors)
+
+    def _get_outcome(self, ancestor: Ancestor, rollup: RollupId) -> AncestorOutcome | None:
+        if ancestor.status is not None and ancestor.assumption is not None:
+            return (ancestor.id, ancestor.status, ancestor.assumption)
+        return self.outcomes.get((ancestor.id, rollup))
+
+
+class Prediction:
+    """The verdicts and outputs found so far for one bundle."""
+
+    def __init__(self, entry: PendingRecord, bundle: Bundle) -> None:
+        self.entry = entry
+        self.bundle = bundle
+        self.context = BlockContext(entry.height, entry.time_ms)
+        self.outputs: dict[int, Outputs] = {}
+        """The known outputs by leg index."""
+        self.verdicts: dict[RollupId, Verdict] = {}
+        self.runs: dict[RollupId, SpeculativeRun] = {}
+
+    def get_inputs(self, rollup: RollupId) -> tuple[LegOutput, ...] | None:
+        """Return the values that the rollup's legs read from other rollups, or None if any is unknown (A15)."""
+        if not self.bundle.has_references:
+            return ()
+        names = self.bundle.inputs.get(rollup, ())
+        if any(leg not in self.outputs for leg, _ in names):
+            return None
+        return select_outputs(names, self.outputs)
+
+    def add_outputs(self, attestation: VerdictAttestation) -> None:
+        """Record the outputs of a YES verdict. It lists only the outputs that other rollups read."""
+        outputs: dict[int, dict[str, int]] = {
+            index: {} for index, leg in enumerate(self.bundle.legs) if leg.rollup == attestation.rollup
+        }
+        for index, name, amount in attestation.outputs:
+            if index in outputs:
+                outputs[index][name] = amount
+        self.outputs.update(outputs)
+
+
+class Speculation:
+    """Predicts the verdicts of one external rollup without modifying the engine's state."""
+
+    def __init__(self, genesis: Genesis, engine: ExecutionEngine, rollup: RollupId) -> None:
+        """`engine` must execute `rollup`."""
+        self._engine = engine
+        self._rollup = rollup
+        self._embedded = genesis.item_rules.embedded_rollups
+        self._runs: dict[BundleRollup, SpeculativeRun] = {}
+        self.scratch_vm: VM | None = None
+        """The rollup's VM after the latest pass, or None if nothing was pending."""
+        self.runs_executed = 0
+        """The number of runs that were not served from the cache."""
+
+    @property
+    def size(self) -> int:
+        """The number of cached runs, at most one per undecided bundle and local rollup."""
+        return len(self._runs)
+
+    def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+        """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
+        if not self._engine.pending:
+            self._runs, self.scratch_vm = {}, None
+            return []
+        state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
+        self._runs, self.scratch_vm = {}, state.vms.get(self._rollup)
+        verdicts = [self._visit(entry, state) for entry in self._engine.pending]
+        return [verdict for verdict in verdicts if verdict is not None]
+
+    def _visit(self, entry: PendingRecord, state: SpeculationPass) -> VerdictAttestation | None:
+        """Predict an item's outcome, apply its writes if it should commit, and return this rollup's verdict."""
+        if entry.bundle is None:
+            _visit_delivery(entry, state)
+            return None
+        prediction = Prediction(entry, entry.bundle)
+        if entry.status is Status.PENDING:
+            self._find_verdicts(prediction, state)
+        status = self._predict_status(prediction, state)
+        state.statuses[entry.id] = status
+        for participant in entry.participants:
+            if status is Status.COMMIT and participant.rollup == self._rollup and self._rollup not in prediction.runs:
+                continue  # Later bundles cannot run until this one's writes are known (A38).
+            ancestors = state.get_ancestor_outcomes(participant)
+            inputs = prediction.get_inputs(participant.rollup) if status is Status.COMMIT else ()
+            if ancestors is not None and inputs is not None:
+                state.outcomes[entry.id, participant.rollup] = (entry.id, status, compute_assumption(ancestors, inputs))
+        if status is Status.COMMIT:
+            for rollup, run in prediction.runs.items():
+                state.vms[rollup].apply_writes(run.writes)
+        return self._make_attestation(prediction) if entry.status is Status.PENDING else None
+
+    def _find_verdicts(self, prediction: Prediction, state: SpeculationPass) -> None:
+        """Find verdicts until no progress is made, since one rollup's outputs can be another's inputs (A15)."""
+        remaining = list(prediction.entry.participants)
+        known = -1
+        while remaining and known < len(prediction.verdicts) + len(prediction.outputs):
+            known = len(prediction.verdicts) + len(prediction.outputs)
+            remaining = [
+                participant for participant in remaining if not self._find_verdict(participant, prediction, state)
+            ]
+
+    def _find_verdict(self, participant: ParticipantRecord, prediction: Prediction, state: SpeculationPass) -> bool:
+        """Try to determine one rollup's verdict. Return whether it is now known."""
+        ancestors = state.get_ancestor_outcomes(participant)
+        if ancestors is None:
+            return False
+        if participant.rollup in state.vms:
+            return self._find_local_verdict(participant.rollup, ancestors, prediction, state)
+        return _find_remote_verdict(participant, ancestors, prediction, state.certified)
+
+    def _find_local_verdict(
+        self, rollup: RollupId, ancestors: AncestorOutcomes, prediction: Prediction, state: SpeculationPass
+    ) -> bool:
+        """Run a local rollup's legs or reuse the cached run. Return whether that produced a verdict."""
+        key, inputs = (prediction.entry.id, rollup), prediction.get_inputs(rollup)
+        run = state.previous_runs.get(key)
+        if run is None or inputs is None or (run.ancestors, run.inputs) != (ancestors, inputs):
+            run = self._run(rollup, ancestors, inputs, prediction, state.vms[rollup])
+        prediction.outputs.update(run.exports)
+        is_external = rollup not in self._embedded
+        if run.result.verdict is None or (inputs is None and is_external):
+            return False
+        self._runs[key] = prediction.runs[rollup] = run
+        prediction.verdicts[rollup] = run.result.verdict
+        return True
+
+    def _run(
+        self,
+        rollup: RollupId,
+        ancestors: AncestorOutcomes,
+        inputs: tuple[LegOutput, ...] | None,
+        prediction: Prediction,
+        vm: VM,
+    ) -> SpeculativeRun:
+        bundle, checkpoint = prediction.bundle, vm.checkpoint()
+        evaluation = evaluate(bundle, {rollup: vm}, prediction.context, prediction.outputs)
+        self.runs_executed += 1
+        exports = {
+            index: outputs
+            for index, (leg, outputs) in enumerate(zip(bundle.legs, evaluation.outputs, strict=True))
+            if leg.rollup == rollup and outputs is not None
+        }
+        result = make_rollup_result(bundle, rollup, evaluation)
+        run = SpeculativeRun(ancestors, inputs, result, exports, vm.get_writes_since(checkpoint))
+        vm.revert(checkpoint)
+        return run
+
+    def _predict_status(self, prediction: Prediction, state: SpeculationPass) -> Status:
+        """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16)."""
+        if prediction.entry.status is not Status.PENDING or Verdict.NO in prediction.verdicts.values():
+            return Status.ABORT
+        open_rollups = [p.rollup for p in prediction.entry.participants if p.rollup not in prediction.verdicts]
+        if any(self._engine.is_suspended(rollup) for rollup in open_rollups):
+            return Status.ABORT
+        # A dependency that is missing from this pass has already committed.
+        deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]
+        return Status.ABORT if Status.ABORT in deps else Status.COMMIT
+
+    def _make_attestation(self, prediction: Prediction) -> VerdictAttestation | None:
+        run = prediction.runs.get(self._rollup)
+        if run is None or run.result.verdict is None or run.inputs is None:
+            return None
+        result = run.result
+        assumption = compute_assumption(run.ancestors, run.inputs)
+        return VerdictAttestation(
+            self._rollup, prediction.entry.id, run.result.verdict, result.reason, result.outputs, assumption
+        )
+
+
+def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:
+    """Apply a message delivery, which always commits, if the outcomes of its ancestors are known (A19)."""
+    state.statuses[entry.id] = Status.COMMIT
+    for participant in entry.participants:
+        ancestors = state.get_ancestor_outcomes(participant)
+        if ancestors is not None and entry.message is not None:
+            state.outcomes[entry.id, participant.rollup] = (entry.id, Status.COMMIT, compute_assumption(ancestors, ()))
+            apply_delivery(state.vms, entry.message)
+
+
+def _find_remote_verdict(
+    participant: ParticipantRecord, ancestors: AncestorOutcomes, prediction: Prediction, certified: CertifiedVerdicts
+) -> bool:
+    """Adopt a remote rollup's certified verdict if its assumption matches. Return whether one did."""
+    attestations = (*participant.certificates, *certified.get_verdicts(prediction.entry.id, participant.rollup))
+    inputs = prediction.get_inputs(participant.rollup) if attestations else None
+    if inputs is None:
+        return False
+    assumption = compute_assumption(ancestors, inputs)
+    for attestation in attestations:
+        if attestation.assumption == assumption:
+            prediction.verdicts[participant.rollup] = attestation.verdict
+            if attestation.verdict is Verdict.YES:
+                prediction.add_outputs(attestation)
+            return True
+    return False

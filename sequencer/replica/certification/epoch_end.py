@@ -1,0 +1,109 @@
+"""Obtain the proof that the current epoch has ended, by assembling it or from peers (E5, E6).
+
+A commitment holds the Merkle roots that result from executing a block. The closing block is the last of its epoch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.l1 import encode_l1_checkpoint
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.host.effects import OutputQueue, PersistEpochChange
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.primitives import Epoch
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.certification.l1_certifier import L1Certifier
+from sequencer.replica.config import ReplicaConfig
+
+
+class EpochEnd:
+    """Decides when a replica may leave one epoch."""
+
+    def __init__(
+        self,
+        config: ReplicaConfig,
+        committee: Committee,
+        follower: CommitteeFollower,
+        engine: ExecutionEngine,
+        certifier: CommitmentCertifier,
+        l1_certifier: L1Certifier,
+    ) -> None:
+        self._config = config
+        self._committee = committee
+        self._follower = follower
+        self._engine = engine
+        self._certifier = certifier
+        self._l1_certifier = l1_certifier
+        self.change = follower.get_change(committee.epoch)
+        """The verified proof that this epoch has ended. The node may not have executed the closing block yet."""
+        self.output: OutputQueue[PersistEpochChange] = OutputQueue()
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether the node has executed this epoch's closing block."""
+        header = self._engine.header
+        return header.is_closing and header.epoch == self._committee.epoch
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the node has also stored a proof that agrees with its result, and may enter the next epoch."""
+        is_stored = self._follower.epoch > self._committee.epoch
+        # mutant: epoch_entered_early
+        return is_stored and self.change is not None and self.change.commitment == self._engine.commitment
+
+    @property
+    def awaited_epoch(self) -> Epoch | None:
+        """The epoch whose proof the node needs to leave a closed epoch or to reach its trusted one, if any."""
+        if self._follower.is_before_trust:
+            return self._follower.epoch
+        if not self.is_closed or (self.change is not None and self._follower.epoch > self._committee.epoch):
+            return None
+        return min(self._follower.epoch, self._committee.epoch)
+
+    def on_changes(self, changes: Iterable[EpochChange]) -> bool:
+        """Verify and store those of a peer's proofs that this node needs, and return whether there were any.
+
+        Raises:
+            PeerError: A needed proof is invalid. The proofs before it take effect.
+        """
+        genesis, is_useful = self._config.genesis, False
+        for change in changes:
+            is_awaited = change.epoch == self._committee.epoch and self.change is None
+            if change.epoch == self._follower.epoch:
+                self._follower.apply(change)
+                self.output.append(PersistEpochChange(change))
+            elif is_awaited:
+                change.verify(genesis.chain_id, genesis.l1, self._committee, self._config.verifier)
+            else:
+                continue
+            is_useful = True
+            if is_awaited:
+                self.change = change
+        return is_useful
+
+    def poll(self, l1_key: bytes | None) -> None:
+        """Assemble the proof if possible, and compare it with the local result. `l1_key` signs the L1 checkpoint."""
+        if not self.is_closed or self._certifier.alarm is not None:
+            return
+        if self.change is None and (change := self._assemble(l1_key)) is not None:
+            self.on_changes((change,))
+        if self.change is not None:
+            self._certifier.on_verified(self.change.certificate)
+
+    def _assemble(self, l1_key: bytes | None) -> EpochChange | None:
+        certificate, commitment, l1 = self._certifier.certificate, self._engine.commitment, self._config.genesis.l1
+        if certificate is None or certificate.digest != commitment.digest:
+            return None
+        validators = self._engine.committees.get_committee(self._committee.epoch + 1).validators
+        if l1 is None:
+            return EpochChange(commitment, certificate, validators)
+        if not self._l1_certifier.has_started:
+            self._certifier.broadcast_certificate()  # Peers sign the checkpoint only once they have it.
+            bridge = self._engine.get_bridge_state()
+            self._l1_certifier.start(keccak(encode_l1_checkpoint(l1, commitment, bridge, validators)), bridge, l1_key)
+        l1_certificate = self._l1_certifier.assemble()
+        return None if l1_certificate is None else EpochChange(commitment, certificate, validators, l1_certificate)

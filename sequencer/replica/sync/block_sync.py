@@ -1,0 +1,404 @@
+"""Download finalized blocks by height from untrusted peers (R2).
+
+A validator uses block sync when it falls behind or lacks data. A node outside the committee, or in an epoch that has
+ended, syncs continuously.
+The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
+
+A response is accepted or rejected as a whole. Its headers must extend the last block delivered to execution, and the
+last header must be proven final, by a finalization or by the proof of its epoch's end. It must contain either no
+batches or exactly those that the blocks order. Decryption shares can be verified only during execution, so
+`ShareExchange` takes them from the response. A node that lacks some requests their block again (H10).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
+from sequencer.protocol.primitives import Digest, Height, Instant, ValidatorId
+from sequencer.replica.sync.backward_sync import BackwardSync
+from sequencer.replica.sync.peer_rotation import PeerRotation
+from sequencer.replica.sync.state_sync import SnapshotNeed
+
+MIN_BEHIND_HEIGHTS = 8
+"""A validator starts syncing when a peer is this many blocks ahead, or this many blocks wait for missing data."""
+MIN_BLOCKED_MS = 1_000
+"""A node also starts syncing when a finalized block has lacked data for this long."""
+RESPONSE_TIMEOUT_MS = 2_000
+
+
+@dataclass(frozen=True, slots=True)
+class _PendingRequest:
+    peer: ValidatorId
+    from_height: Height
+    until_ms: int
+
+
+class BlockSync:
+    """Sends one request at a time, choosing peers round-robin."""
+
+    def __init__(
+        self,
+        chain_id: Digest,
+        committee: Committee,
+        verifier: Verifier,
+        rotation: PeerRotation | None = None,
+        l1: L1Config | None = None,
+    ) -> None:
+        """A full node passes `rotation` in order to sync continuously."""
+        self._chain_id = chain_id
+        self._committee = committee
+        self.peer_committee = committee
+        """The newest known committee, by whose powers the claims of peers are weighed."""
+        self._l1 = l1
+        self._verifier = verifier
+        self.rotation = rotation
+        self._is_waiting = False
+        self._lacks_shares = False
+        self._heights: dict[ValidatorId, Height] = {}
+        self._highest: Height = 0
+        """The greatest height ever reported, which avoids scanning all peers on each poll."""
+        self._source_height: Height = 0
+        """The height that the peer of the latest response reported."""
+        self._pending: _PendingRequest | None = None
+        self._late: set[ValidatorId] = set()
+        """Peers with an abandoned request. One late response from each is still accepted."""
+        self._last_peer: ValidatorId = -1
+        self._retry_ms = 0
+        self._requested_at: Height | None = None
+        """The delivered height at the time of the last request."""
+        self._pruned: set[ValidatorId] = set()
+        self._pruned_at: Height = 0
+        self.backward_sync = BackwardSync()
+        self.requests_sent = 0
+
+    def rebind(self, committee: Committee) -> None:
+        """Continue from a snapshot or in a new epoch, discarding the requests that refer to the previous head."""
+        self._committee = committee
+        self._pending = None
+        self._is_waiting = False
+        self._late.clear()
+        self._pruned.clear()
+        self.backward_sync.clear()
+
+    def set_continuous(self, is_continuous: bool, peers: Iterable[ValidatorId]) -> None:
+        """Choose whether to request blocks from the connected `peers` all the time or only when behind."""
+        if is_continuous and self.rotation is None:
+            self.rotation = PeerRotation()
+            for peer in peers:
+                self.rotation.on_connected(peer)
+        elif not is_continuous:
+            self.rotation = None
+
+    def on_peer_height(self, peer: ValidatorId, height: Height) -> None:
+        """Record that a peer claims to have finalized `height`."""
+        self._heights[peer] = max(height, self._heights.get(peer, 0))
+        self._highest = max(height, self._highest)
+
+    def is_behind(self, height: Height) -> bool:
+        """Return whether peers claim to be well above `height`. A full node hears only the peer that it follows."""
+        limit = height + MIN_BEHIND_HEIGHTS
+        return self._weak_quorum_reached(limit) or (self.rotation is not None and self._source_height >= limit)
+
+    def on_connected(self, peer: ValidatorId) -> None:
+        """Add a peer to a full node's rotation."""
+        if self.rotation is not None:
+            self.rotation.on_connected(peer)
+
+    def on_faulty(self, peer: ValidatorId) -> None:
+        """Stop following a peer that sent an invalid message, without waiting for the ban to disconnect it (I14)."""
+        if self.rotation is not None:
+            self.rotation.on_failure(peer)
+
+    def on_disconnected(self, peer: ValidatorId) -> None:
+        """Discard a peer's state and cancel any request to it."""
+        if self.rotation is not None:
+            self.rotation.on_disconnected(peer)
+        self._heights.pop(peer, None)
+        self._late.discard(peer)
+        self._pruned.discard(peer)
+        if self._pending is not None and self._pending.peer == peer:
+            self._pending = None
+
+    def poll(
+        self,
+        delivered: Height,
+        blocked_since_ms: int | None,
+        now: Instant,
+        finalized: Height = 0,
+        lacks_shares: bool = False,
+    ) -> Send | None:
+        """Return the next request if one is due.
+
+        Args:
+            delivered: The height of the last block passed to execution with all that it needs.
+            blocked_since_ms: The time since which a finalized block has lacked data, if one does.
+            now: The current time.
+            finalized: The greatest height known to be final. A full node delivers it before requesting more.
+            lacks_shares: Whether the block after `delivered` waits for decryption shares.
+        """
+        self._lacks_shares = lacks_shares
+        if self._pending is not None and now.mono_ms < self._pending.until_ms:
+            return None
+        if self._pending is not None:
+            self._late.add(self._pending.peer)
+        is_blocked = blocked_since_ms is not None and now.mono_ms - blocked_since_ms >= MIN_BLOCKED_MS
+        if self.rotation is not None:
+            return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
+        self._pending = None
+        has_backlog = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
+        if has_backlog and not lacks_shares and delivered != self._requested_at:
+            # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
+            return self._request_from_next_peer(delivered, is_blocked, now)
+        limit = max(delivered, finalized) + MIN_BEHIND_HEIGHTS
+        is_behind = self._highest >= limit and max(self._heights.values(), default=0) >= limit
+        if not (is_blocked or is_behind) or now.mono_ms < self._retry_ms:
+            return None
+        return self._request_from_next_peer(delivered, is_blocked, now)
+
+    def _follow(
+        self, rotation: PeerRotation, delivered: Height, has_more: bool, is_blocked: bool, now: Instant
+    ) -> Send | None:
+        """Return a full node's next request, unless downloaded blocks are still queued for execution."""
+        if self._pending is not None:
+            rotation.on_failure(self._pending.peer)  # The request timed out.
+            self._pending = None
+        if self._lacks_shares and rotation.peer is not None:
+            rotation.on_failure(rotation.peer)  # It has omitted the shares.
+        self._is_waiting = has_more and not is_blocked
+        peer = None if self._is_waiting else rotation.choose(now, MIN_BLOCKED_MS // 4 if is_blocked else 0)
+        return None if peer is None else self._make_request(peer, delivered, now)
+
+    def get_timer(self, blocked_since_ms: int | None) -> int | None:
+        """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
+        if self.rotation is not None and self._pending is None:
+            if not self._is_waiting:
+                return self.rotation.get_timer()
+            return None if blocked_since_ms is None else blocked_since_ms + MIN_BLOCKED_MS
+        if self._pending is not None:
+            return self._pending.until_ms
+        return None if blocked_since_ms is None else max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
+
+    def verify_response(
+        self, peer: ValidatorId, response: SyncResponse, head: BlockHeader, lacks_shares: bool = False
+    ) -> tuple[FinalizedBlock, ...]:
+        """Return the verified blocks that extend `head`. An unsolicited or outdated response yields none.
+
+        `lacks_shares` tells that `head` itself is still needed, because it waits for decryption shares.
+
+        Raises:
+            PeerError: The response has a broken header chain, an invalid finalization or incorrect batches.
+        """
+        is_late = not self._is_awaited(peer, response)
+        if is_late and peer not in self._late:
+            return ()
+        if is_late:
+            self._late.discard(peer)
+        else:
+            self._pending = None
+        self._source_height = response.newest
+        blocks = tuple(block for block in response.blocks if block.header.height > head.height)
+        if head.is_closing and (response.blocks or not lacks_shares):
+            return ()  # Only the next epoch's committee can verify later blocks.
+        if not blocks and is_late and response.blocks:
+            return ()  # Another peer has already supplied these blocks.
+        if not blocks:
+            self._heights[peer] = min(self._heights.get(peer, 0), head.height)
+            if response.oldest > (supplied := head.height - lacks_shares) + 1:
+                self._record_pruned(peer, supplied)
+            if self.rotation is not None:
+                self.rotation.on_failure(peer)
+            return ()
+        is_backward = self.backward_sync.applies_to(response.blocks) and blocks[0].header.epoch <= head.epoch
+        if blocks[0].header.height > head.height + 1 and not is_backward:
+            self._skip_peer(peer)
+            return ()
+        try:
+            if is_backward:
+                blocks = self._sync_backwards(peer, blocks, head, response.epoch_change)
+            self._verify_links(blocks, head)
+            if not is_backward:
+                self._verify_finalization(blocks[-1], response.epoch_change)
+            _verify_batches(blocks, head)
+            for block in blocks:
+                self._verify_batch_signatures(block)
+        except PeerError:
+            # mutant: faulty_sync_peer_retried
+            self._heights.pop(peer, None)  # Otherwise its claimed height would attract the next request (I14).
+            raise
+        return blocks
+
+    def _sync_backwards(
+        self, peer: ValidatorId, blocks: tuple[FinalizedBlock, ...], head: BlockHeader, change: EpochChange | None
+    ) -> tuple[FinalizedBlock, ...]:
+        """Return the proven blocks if they reach down to `head`. Otherwise record where to continue and return none.
+
+        The response is a consecutive run, optionally followed by one distant block that carries the finalization.
+        """
+        is_consecutive = blocks[-1].header.height - blocks[0].header.height == len(blocks) - 1
+        run = blocks if is_consecutive else blocks[:-1]
+        proven = run[: self.backward_sync.count_proven(run)]
+        if not proven or (is_consecutive and len(proven) < len(run)):
+            proven = run if is_consecutive else blocks[-1:]
+            self._verify_finalization(proven[-1], change)
+        elif proven[-1].finalization is not None:  # Verify it anyway, because this node will store and serve it.
+            self._verify_finalization(proven[-1], change)
+        lowest = proven[0].header
+        if lowest.height == head.height + 1:
+            return proven
+        self._verify_links(proven[1:], lowest)
+        if not self.backward_sync.add(lowest.height - 1, lowest.parent_digest) and self.rotation is not None:
+            self.rotation.on_failure(peer)
+        return ()
+
+    def _skip_peer(self, peer: ValidatorId) -> None:
+        """Switch peers after a response that leaves a gap above the head.
+
+        The peer is not necessarily faulty. It may have responded to a request made before a restart that lost this
+        node's latest blocks, so its response to the current request is still accepted.
+        """
+        self._late.add(peer)
+        self._heights.pop(peer, None)  # Otherwise its claimed height would attract the next request (I14).
+        if self.rotation is not None:
+            self.rotation.on_failure(peer)
+
+    def _is_awaited(self, peer: ValidatorId, response: SyncResponse) -> bool:
+        """Return whether the response matches the current request and not an abandoned one."""
+        if self._pending is None or self._pending.peer != peer:
+            return False
+        return not response.blocks or response.blocks[-1].header.height >= self._pending.from_height
+
+    def get_snapshot_need(self, delivered: Height, retain_heights: int, knows_heights: bool) -> SnapshotNeed:
+        """Return whether state sync should replace block sync, and why.
+
+        `knows_heights` is false on a full node until state sync has requested offers. Its peers do not report their
+        heights, so it assumes that it is far behind until then.
+        """
+        if self._pruned and self._pruned_at == delivered:
+            candidates = (
+                self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
+            )
+            has_source = any(height > delivered and peer not in self._pruned for peer, height in candidates.items())
+            if not has_source or self._is_weak_quorum(self._pruned):
+                return SnapshotNeed.BLOCKS_PRUNED
+        is_first_contact = self.rotation is not None and not knows_heights
+        return (
+            SnapshotNeed.FAR_BEHIND
+            if is_first_contact or self._weak_quorum_reached(delivered + retain_heights)
+            else SnapshotNeed.NONE
+        )
+
+    def _weak_quorum_reached(self, limit: Height) -> bool:
+        """Return whether a weak quorum, and therefore a correct validator, has reached height `limit`."""
+        if self._highest < limit:
+            return False
+        return self._is_weak_quorum(peer for peer, height in self._heights.items() if height >= limit)
+
+    def _is_weak_quorum(self, peers: Iterable[ValidatorId]) -> bool:
+        return self.peer_committee.is_weak_quorum(self.peer_committee.select_members(peers))
+
+    def _record_pruned(self, peer: ValidatorId, delivered: Height) -> None:
+        """Record that a peer claims to have pruned the block after `delivered` (L7)."""
+        if self._pruned_at != delivered:
+            self._pruned.clear()
+        self._pruned_at = delivered
+        self._pruned.add(peer)
+
+    def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
+        # A valid response need not contain the shares, so it does not guarantee progress (I14).
+        self._retry_ms = now.mono_ms + (MIN_BLOCKED_MS // 4 if is_blocked or self._lacks_shares else 0)
+        candidates = [peer for peer, height in sorted(self._heights.items()) if is_blocked or height > delivered]
+        if not candidates:
+            return None
+        peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
+        self._last_peer = peer
+        return self._make_request(peer, delivered, now)
+
+    def _make_request(self, peer: ValidatorId, delivered: Height, now: Instant) -> Send:
+        start = delivered + 1 if self._lacks_shares else self.backward_sync.find_start(delivered)
+        self._pending = _PendingRequest(peer, start, now.mono_ms + RESPONSE_TIMEOUT_MS)
+        self._requested_at = delivered
+        self.requests_sent += 1
+        return Send(peer, SyncRequest(start, MAX_SYNC_BLOCKS))
+
+    def _verify_links(self, blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> None:
+        parent = head
+        for block in blocks:
+            header = block.header
+            if header.height != parent.height + 1 or header.parent_digest != parent.digest:
+                raise PeerError(
+                    f"synced block {header.height} does not link to block {parent.height}", check="sync.parent"
+                )
+            if header.epoch != self._committee.epoch or len(header.cut) != self._committee.size:
+                raise PeerError(
+                    f"synced block {header.height} has the wrong epoch or number of lanes", check="sync.committee"
+                )
+            if header.is_suffix:
+                raise PeerError(f"synced block {header.height} follows the closing block", check="sync.suffix")
+            parent = header
+
+    def _verify_batch_signatures(self, block: FinalizedBlock) -> None:
+        """Verify each batch's signature, because peers would ban this node for serving an invalid one (L6)."""
+        for batch in block.batches:
+            key = self._committee.validators[batch.header.lane].public_key
+            if not self._verifier(key, batch.header.compute_signing_bytes(self._chain_id), batch.signature):
+                raise PeerError(
+                    f"synced block {block.header.height} carries a batch with an invalid signature",
+                    check="sync.batch_signature",
+                )
+
+    def _verify_finalization(self, last: FinalizedBlock, change: EpochChange | None) -> None:
+        certificate = last.finalization
+        if certificate is None and change is not None and change.commitment.block_digest == last.header.digest:
+            change.verify(self._chain_id, self._l1, self._committee, self._verifier)
+            return
+        if certificate is None or certificate.kind is not VoteKind.FINALIZE:
+            raise PeerError(f"synced block {last.header.height} carries no finalization", check="sync.no_finalization")
+        if certificate.digest != last.header.digest or certificate.view != last.header.view:
+            raise PeerError(
+                f"the finalization of synced block {last.header.height} refers to a different block",
+                check="sync.finalized_block",
+            )
+        certificate.verify(self._chain_id, self._committee, self._verifier)
+
+
+def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> None:
+    """Verify that each block contains exactly the batches between its parent's lane tips and its own (O2).
+
+    A header-only response is valid. The node then fetches the batches separately.
+    """
+    if not any(block.batches for block in blocks):
+        return
+    if len(blocks) > MAX_SYNC_BLOCKS:
+        raise PeerError(
+            f"sync response has too many blocks with batches: {len(blocks)} > {MAX_SYNC_BLOCKS}", check="sync.length"
+        )
+    parent_cut = head.cut
+    for block in blocks:
+        batches = {batch.digest: batch for batch in block.batches if batch.is_payload_intact}
+        expected = 0
+        for lane, (tip, floor) in enumerate(zip(block.header.cut, parent_cut, strict=True)):
+            digest = tip.digest
+            for position in range(tip.position, floor.position, -1):
+                batch = batches.get(digest)
+                if batch is None or (batch.header.lane, batch.header.position) != (lane, position):
+                    raise PeerError(
+                        f"synced block {block.header.height} lacks batch {position} of lane {lane}",
+                        check="sync.missing_batch",
+                    )
+                expected, digest = expected + 1, batch.header.parent
+        if expected != len(block.batches):
+            raise PeerError(
+                f"synced block {block.header.height} carries batches that its cut does not add",
+                check="sync.extra_batch",
+            )
+        parent_cut = block.header.cut

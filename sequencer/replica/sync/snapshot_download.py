@@ -1,0 +1,128 @@
+"""Download the chunks of one snapshot in parallel (R2).
+
+`StateSync` supplies a manifest, which lists the chunk digests, and the providers, which are the peers that offered that
+manifest. A provider whose chunk does not match has contradicted its own offer and is therefore faulty.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.snapshot import SnapshotManifest, compute_chunk_digest
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.peer_messages import GetSnapshotChunk, SnapshotChunk
+from sequencer.protocol.primitives import ValidatorId
+
+MAX_OPEN_REQUESTS = 8
+"""The limit on concurrent chunk requests. Each provider gets at most one."""
+CHUNK_TIMEOUT_MS = 2_000
+MAX_CHUNK_TIMEOUTS = 3
+"""A provider is dropped after this many consecutive timeouts."""
+DOWNLOAD_BASE_MS = 10_000
+"""The initial time allowance of a download. Each received chunk adds `DOWNLOAD_MS_PER_CHUNK`."""
+DOWNLOAD_MS_PER_CHUNK = 500
+
+
+@dataclass(slots=True)
+class _ChunkRequest:
+    index: int
+    until_ms: int
+
+
+class SnapshotDownload:
+    """Assigns chunks to providers and collects the responses."""
+
+    def __init__(
+        self, manifest: SnapshotManifest, providers: Iterable[ValidatorId], now_ms: int, timeout_factor: int = 1
+    ) -> None:
+        """`timeout_factor` multiplies the chunk timeout and the overall time allowance."""
+        self.manifest = manifest
+        self.providers = tuple(providers)
+        """All peers that offered the manifest, including those dropped since."""
+        self._started_ms = now_ms
+        self._timeout_factor = timeout_factor
+        self.age_ms = 0
+        """The elapsed time at the last `poll`."""
+        self._timeouts = dict.fromkeys(self.providers, 0)
+        """The number of consecutive timeouts of each remaining provider."""
+        self._idle: deque[ValidatorId] = deque(self.providers)
+        self._open: dict[ValidatorId, _ChunkRequest] = {}
+        self._missing: deque[int] = deque(range(len(manifest.chunks)))
+        self._chunks: dict[int, bytes] = {}
+
+    @property
+    def deadline_ms(self) -> int:
+        """The time at which to give up. Only received chunks extend it, since a manifest can claim any size."""
+        return self._started_ms + self._timeout_factor * (DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * len(self._chunks))
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether any provider remains."""
+        return bool(self._timeouts)
+
+    def describe(self) -> str:
+        """Return a progress message."""
+        received, count = len(self._chunks), len(self.manifest.chunks)
+        return f"fetching the snapshot of height {self.manifest.height}: {received} of {count} chunks"
+
+    def drop(self, peer: ValidatorId) -> None:
+        """Stop using a provider and requeue its outstanding chunk."""
+        self._timeouts.pop(peer, None)
+        if peer in self._idle:
+            self._idle.remove(peer)
+        request = self._open.pop(peer, None)
+        if request is not None:
+            self._missing.appendleft(request.index)
+
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk) -> int:
+        """Store a requested chunk and return 1, or ignore an unrequested or empty one and return 0.
+
+        Raises:
+            PeerError: The chunk does not match its digest in the manifest.
+        """
+        request = self._open.get(peer)
+        if request is None or (chunk.height, chunk.index) != (self.manifest.height, request.index):
+            return 0
+        if not chunk.data:
+            self.drop(peer)  # The peer no longer has this snapshot.
+            return 0
+        if compute_chunk_digest(chunk.data) != self.manifest.chunks[chunk.index]:
+            raise PeerError(f"chunk {chunk.index} of snapshot {chunk.height} does not match the manifest")
+        del self._open[peer]
+        self._timeouts[peer] = 0
+        self._idle.append(peer)
+        self._chunks[chunk.index] = chunk.data
+        return 1
+
+    def poll(self, now_ms: int) -> list[Send]:
+        """Expire overdue requests and assign missing chunks to idle providers."""
+        self.age_ms = now_ms - self._started_ms
+        for peer in [peer for peer, request in self._open.items() if now_ms >= request.until_ms]:
+            self._on_timeout(peer)
+        sends = []
+        while self._missing and self._idle and len(self._open) < MAX_OPEN_REQUESTS:
+            peer, index = self._idle.popleft(), self._missing.popleft()
+            self._open[peer] = _ChunkRequest(index, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
+            sends.append(Send(peer, GetSnapshotChunk(self.manifest.height, index)))
+        return sends
+
+    def get_timer(self) -> int:
+        """Return the monotonic time in milliseconds at which `poll` is next due."""
+        return min((request.until_ms for request in self._open.values()), default=self.deadline_ms)
+
+    def assemble(self) -> bytes | None:
+        """Return the complete snapshot, or None if chunks are missing."""
+        if len(self._chunks) < len(self.manifest.chunks):
+            return None
+        return b"".join(self._chunks[index] for index in range(len(self.manifest.chunks)))
+
+    def _on_timeout(self, peer: ValidatorId) -> None:
+        """Requeue the peer's chunk, and keep the peer unless it has reached the timeout limit."""
+        timeouts = self._timeouts[peer] + 1
+        self.drop(peer)
+        if timeouts < MAX_CHUNK_TIMEOUTS:
+            self._timeouts[peer] = timeouts
+            self._idle.append(peer)

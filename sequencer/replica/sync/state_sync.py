@@ -1,0 +1,416 @@
+"""Catch up by downloading a state snapshot from untrusted peers (R2).
+
+The step loop polls `StateSync` when the next block has been pruned or the node is far behind. Each round has three
+phases:
+
+1. Request offers. An offer contains a manifest, which lists chunk digests and proves a certified commitment.
+2. Download the snapshot that the most voting power offers, checking each chunk against the manifest.
+3. Pass the snapshot to the replica, which checks it against the commitment and installs it.
+
+Invalid data is always attributable. An invalid chunk implicates its sender, and an invalid snapshot implicates every
+peer that offered its manifest. Faulty peers and failed rounds are retried with exponential backoff.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from sequencer.protocol.chain.snapshot import SnapshotManifest
+from sequencer.protocol.committee import Committee, CommitteeSource
+from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import PeerError, UnknownEpochError
+from sequencer.protocol.host.effects import BanPeer, OutputQueue, Send
+from sequencer.protocol.host.peer_messages import GetSnapshot, SnapshotChunk, SnapshotOffer
+from sequencer.protocol.primitives import Digest, Epoch, Height, Instant, ValidatorId
+from sequencer.replica.sync.snapshot_download import SnapshotDownload
+
+CONNECT_WAIT_MS = 1_000
+"""The first round waits this long for all validators to connect, so that their offers can be compared."""
+OFFER_TIMEOUT_MS = 2_000
+MAX_BLOCK_SYNC_PAUSE_MS = 2_000
+"""The longest that a download may pause block sync if all of its providers could be Byzantine."""
+MIN_ROUND_PAUSE_MS = 1_000
+"""The initial pause after a failed round. It doubles with each failure."""
+MAX_ROUND_PAUSE_MS = 4_000
+MAX_TIMEOUT_FACTOR = 8
+"""Timeouts double after each round that was too slow, up to this factor."""
+MIN_FAULTY_BACKOFF_MS = 60_000
+"""The initial time for which a peer that served invalid data is excluded. It doubles with each offence."""
+MAX_FAULTY_BACKOFF_MS = 3_600_000
+SLOW_PENALTY_MS = 60_000
+"""After a failed download, its providers' power is ignored for this long when offers are ranked."""
+
+
+class SnapshotNeed(enum.Enum):
+    """The reason to look for a snapshot."""
+
+    NONE = "none"
+    """Block sync is sufficient."""
+    FAR_BEHIND = "far_behind"
+    """Peers appear to be far ahead. A snapshot is worthwhile if it skips at least `retain_heights` blocks."""
+    BLOCKS_PRUNED = "blocks_pruned"
+    """Peers have pruned the next block, so any newer snapshot is worthwhile."""
+
+
+class StateSyncPhase(enum.Enum):
+    """The phase of the current round."""
+
+    IDLE = "idle"
+    OFFERS = "offers"
+    """Waiting for peers' offers."""
+    CHUNKS = "chunks"
+    """Downloading a snapshot."""
+    INSTALLING = "installing"
+    """Waiting for the replica to verify and install the snapshot."""
+
+
+@dataclass(slots=True)
+class _Peer:
+    """A connected peer's part in the current round."""
+
+    is_requested: bool = False
+    has_responded: bool = False
+    manifest: SnapshotManifest | None = None
+    unverified: SnapshotManifest | None = None
+    """An offer from an epoch whose committee is not known yet. The peer has not responded until it is verified."""
+
+
+@dataclass(slots=True)
+class _FaultRecord:
+    reason: str
+    offences: int
+    until_ms: int
+
+
+@dataclass(slots=True)
+class StateSyncCounters:
+    """Event counts for the replica's statistics."""
+
+    rounds: int = 0
+    chunks_received: int = 0
+    chunks_invalid: int = 0
+    snapshots_invalid: int = 0
+    """Invalid manifests, and complete snapshots that did not match their commitment."""
+    snapshots_installed: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class FetchedSnapshot:
+    """A snapshot that matches its manifest but has not yet been checked against the certified commitment."""
+
+    manifest: SnapshotManifest
+    data: bytes
+    providers: tuple[ValidatorId, ...]
+    """The peers that offered the manifest."""
+
+
+@dataclass(frozen=True, slots=True)
+class StateSyncOutput:
+    """The results of state sync that the replica has not consumed yet."""
+
+    fetched: OutputQueue[FetchedSnapshot] = field(default_factory=OutputQueue)
+    """At most one snapshot. The consumer must then call `on_installed`, `on_invalid` or `on_unneeded`."""
+    bans: OutputQueue[BanPeer] = field(default_factory=OutputQueue)
+
+
+class StateSync:
+    """Selects and downloads one snapshot at a time."""
+
+    def __init__(
+        self,
+        chain_id: Digest,
+        committee: Committee,
+        verifier: Verifier,
+        retain_heights: int,
+        own_index: int | None,
+        committees: CommitteeSource | None = None,
+    ) -> None:
+        """`committee` is the newest known one. Without `committees`, only snapshots of its epoch can be verified."""
+        self._chain_id = chain_id
+        self.committee = committee
+        """The newest known committee, by whose powers offers are ranked."""
+        self._committees = committees
+        self.first_trusted_epoch: Epoch | None = 0
+        """Offers of earlier epochs are ignored, and so are all if it is None (E13)."""
+        self._verifier = verifier
+        self._retain_heights = retain_heights
+        self._others_count = committee.size - (own_index is not None)
+        self._peers: dict[ValidatorId, _Peer] = {}
+        self._faulty: dict[ValidatorId, _FaultRecord] = {}
+        self._slow_until_ms: dict[ValidatorId, int] = {}
+        self._phase = StateSyncPhase.IDLE
+        self._deadline_ms = 0
+        self._next_round_ms = 0
+        self._pause_ms = MIN_ROUND_PAUSE_MS
+        self._timeout_factor = 1
+        self._connect_deadline_ms: int | None = None
+        self._download: SnapshotDownload | None = None
+        self._last_failure: str | None = None
+        self.output = StateSyncOutput()
+        self.has_requested = False
+        """Whether offers have been requested since startup."""
+        self.counters = StateSyncCounters()
+
+    def is_busy(self, need: SnapshotNeed) -> bool:
+        """Return whether block sync should pause because a round is running or the first is about to start.
+
+        While blocks may be available, a download pauses block sync only briefly unless its providers form a weak quorum
+        and therefore include a correct validator.
+        """
+        download = self._download
+        if (
+            need is not SnapshotNeed.BLOCKS_PRUNED
+            and download is not None
+            and download.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS
+        ):
+            return self._phase is StateSyncPhase.INSTALLING or self._is_weak_quorum(download.providers)
+        return self._phase is not StateSyncPhase.IDLE or (need is SnapshotNeed.FAR_BEHIND and not self.has_requested)
+
+    def describe(self) -> str | None:
+        """Return a progress message, or the last failure if no round is running."""
+        if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
+            return self._download.describe()
+        if self._phase is StateSyncPhase.OFFERS:
+            return "requesting snapshot offers"
+        if self._phase is StateSyncPhase.INSTALLING:
+            return "installing a snapshot"
+        return self._last_failure
+
+    def get_faulty_peers(self) -> dict[ValidatorId, str]:
+        """Return the peers that have served invalid data since startup, with the latest reason for each."""
+        return {peer: self._faulty[peer].reason for peer in sorted(self._faulty)}
+
+    def on_connected(self, peer: ValidatorId) -> None:
+        """Include a peer in future rounds."""
+        self._peers[peer] = _Peer()
+
+    def on_disconnected(self, peer: ValidatorId) -> None:
+        """Discard a peer's offer and stop downloading from it."""
+        self._peers.pop(peer, None)
+        if self._download is not None:
+            self._download.drop(peer)
+
+    def on_offer(self, peer: ValidatorId, offer: SnapshotOffer, now: Instant) -> None:
+        """Record a peer's offer if it was requested.
+
+        Raises:
+            PeerError: The manifest does not prove a certified commitment.
+        """
+        state = self._peers.get(peer)
+        if state is None or not state.is_requested or state.has_responded:
+            return
+        if offer.manifest is None:
+            state.has_responded = True
+        else:
+            self._verify_offer(peer, offer.manifest, now)
+
+    def on_committee(self, committee: Committee, now: Instant) -> None:
+        """Learn a newer committee, and verify the offers that were waiting for it."""
+        self.committee = committee
+        for peer, state in sorted(self._peers.items()):
+            if state.unverified is not None:
+                try:
+                    self._verify_offer(peer, state.unverified, now)
+                except PeerError as error:
+                    self.output.bans.append(BanPeer(peer, str(error)))
+
+    def _verify_offer(self, peer: ValidatorId, manifest: SnapshotManifest, now: Instant) -> None:
+        state, epoch = self._peers[peer], manifest.header.epoch
+        if self.first_trusted_epoch is None or epoch < self.first_trusted_epoch:
+            state.has_responded, state.unverified = True, None
+            return
+        try:
+            committee = self.committee if self._committees is None else self._committees.get_committee(epoch)
+        except UnknownEpochError:
+            state.unverified = manifest
+            return
+        state.has_responded, state.unverified = True, None
+        try:
+            manifest.verify(self._chain_id, committee, self._verifier)
+        except PeerError as error:
+            self.counters.snapshots_invalid += 1
+            self._record_fault(peer, str(error), now)
+            raise
+        state.manifest = manifest
+
+    def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk, now: Instant) -> None:
+        """Pass a chunk to the current download.
+
+        Raises:
+            PeerError: The chunk does not match the manifest.
+        """
+        if self._download is None:
+            return
+        try:
+            self.counters.chunks_received += self._download.on_chunk(peer, chunk)
+        except PeerError as error:
+            self.counters.chunks_invalid += 1
+            self._download.drop(peer)
+            self._record_fault(peer, str(error), now)
+            raise
+
+    def on_installed(self, now: Instant) -> None:
+        """End the round after a successful installation and reset the backoff."""
+        self.counters.snapshots_installed += 1
+        if self._download is not None:
+            self._ban_conflicting_offers(self._download.manifest, now)
+        self._pause_ms, self._timeout_factor, self._last_failure = MIN_ROUND_PAUSE_MS, 1, None
+        self._end_round(now.mono_ms)
+
+    def on_unneeded(self, now: Instant) -> None:
+        """End the round because the replica no longer needs the snapshot."""
+        self._end_round(now.mono_ms + self._pause_ms)
+
+    def on_invalid(self, fetched: FetchedSnapshot, problem: str, now: Instant) -> None:
+        """Fail the round and ban the providers of a snapshot that failed verification."""
+        self.counters.snapshots_invalid += 1
+        for peer in fetched.providers:
+            self._record_fault(peer, problem, now)
+            self.output.bans.append(BanPeer(peer, problem))
+            self._peers.pop(peer, None)
+        self._fail(f"rejected the snapshot of height {fetched.manifest.height}: {problem}", now)
+
+    def _ban_conflicting_offers(self, installed: SnapshotManifest, now: Instant) -> None:
+        """Ban the peers that offered different chunks for the same block, since the encoding is canonical."""
+        for peer in sorted(self._peers):
+            manifest = self._peers[peer].manifest
+            if manifest is not None and manifest.header == installed.header and manifest.chunks != installed.chunks:
+                self.counters.snapshots_invalid += 1
+                reason = f"offered a snapshot of height {installed.height} that differs from the certified one"
+                self._record_fault(peer, reason, now)
+                self.output.bans.append(BanPeer(peer, reason))
+
+    def poll(self, delivered: Height, need: SnapshotNeed, now: Instant) -> list[Send]:
+        """Advance the round and return the requests to send. `delivered` is the node's current height."""
+        if self._phase is StateSyncPhase.IDLE and need is not SnapshotNeed.NONE and now.mono_ms >= self._next_round_ms:
+            return self._request_offers(delivered, now) if self._has_enough_peers(now) else []
+        if self._phase is StateSyncPhase.OFFERS:
+            self._choose_offer(delivered, need, now)
+        if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
+            return self._fetch(self._download, now)
+        return []
+
+    def get_timer(self, need: SnapshotNeed) -> int | None:
+        """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
+        if self._phase is StateSyncPhase.IDLE and need is SnapshotNeed.NONE:
+            return None
+        if self._phase is StateSyncPhase.IDLE:
+            excluded_until = [self._faulty[peer].until_ms if peer in self._faulty else 0 for peer in self._peers]
+            connect_ms = self._connect_deadline_ms or 0
+            return max(self._next_round_ms, connect_ms, min(excluded_until)) if excluded_until else None
+        if self._phase is StateSyncPhase.OFFERS:
+            return self._deadline_ms
+        if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
+            return min(self._download.deadline_ms, self._download.get_timer())
+        return None
+
+    def _has_enough_peers(self, now: Instant) -> bool:
+        """Return whether a round may start. Only the first round waits for more validators to connect."""
+        if not self._peers:
+            return False
+        if self._connect_deadline_ms is None:
+            self._connect_deadline_ms = now.mono_ms + CONNECT_WAIT_MS
+        if now.mono_ms < self._connect_deadline_ms and len(self._peers) < self._others_count:
+            return False
+        self._connect_deadline_ms = 0
+        return True
+
+    def _request_offers(self, delivered: Height, now: Instant) -> list[Send]:
+        """Start a round by requesting an offer from every peer that is not excluded."""
+        candidates = [peer for peer in sorted(self._peers) if not self._is_excluded(peer, now)]
+        if not candidates:
+            return []
+        self.counters.rounds += 1
+        self.has_requested = True
+        self._phase, self._deadline_ms = StateSyncPhase.OFFERS, now.mono_ms + OFFER_TIMEOUT_MS * self._timeout_factor
+        for peer in candidates:
+            self._peers[peer] = _Peer(is_requested=True)
+        return [Send(peer, GetSnapshot(delivered)) for peer in candidates]
+
+    def _choose_offer(self, delivered: Height, need: SnapshotNeed, now: Instant) -> None:
+        """Start downloading the best offer once all peers have responded or the timeout has passed."""
+        requested = [state for state in self._peers.values() if state.is_requested]
+        is_late = any(not state.has_responded for state in requested)
+        if is_late and now.mono_ms < self._deadline_ms:
+            return
+        if is_late and not self._is_weak_quorum([peer for peer, state in self._peers.items() if state.has_responded]):
+            self._increase_timeouts()
+        lowest = delivered + (1 if need is SnapshotNeed.BLOCKS_PRUNED else self._retain_heights)
+        manifest, providers = self._find_best(lowest, now)
+        if manifest is None:
+            self._fail(None, now)
+            return
+        self._download = SnapshotDownload(manifest, providers, now.mono_ms, self._timeout_factor)
+        self._phase = StateSyncPhase.CHUNKS
+
+    def _find_best(self, lowest: Height, now: Instant) -> tuple[SnapshotManifest | None, list[ValidatorId]]:
+        """Return the best manifest at or above height `lowest` and its providers, ranking by power and then height."""
+        groups: dict[tuple[Digest, ...], list[ValidatorId]] = {}
+        manifests: dict[tuple[Digest, ...], SnapshotManifest] = {}
+        for peer in sorted(self._peers):
+            manifest = self._peers[peer].manifest
+            if manifest is not None and manifest.height >= lowest and not self._is_excluded(peer, now):
+                key = (manifest.header.digest, *manifest.chunks)
+                groups.setdefault(key, []).append(peer)
+                manifests.setdefault(key, manifest)
+        if not groups:
+            return None, []
+        responsive = {key: [peer for peer in groups[key] if not self._is_slow(peer, now)] for key in groups}
+        best = max(groups, key=lambda key: (self._get_power(responsive[key]), manifests[key].height, key))
+        return manifests[best], groups[best]
+
+    def _fetch(self, download: SnapshotDownload, now: Instant) -> list[Send]:
+        if now.mono_ms >= download.deadline_ms:
+            self._record_slow(download.providers, now)
+            self._increase_timeouts()
+            self._fail(f"abandoned the snapshot of height {download.manifest.height}: too slow", now)
+            return []
+        sends = download.poll(now.mono_ms)
+        data = download.assemble()
+        if data is not None:
+            self.output.fetched.append(FetchedSnapshot(download.manifest, data, download.providers))
+            self._phase = StateSyncPhase.INSTALLING
+        elif not download.has_peers:
+            self._record_slow(download.providers, now)  # Otherwise an offer that is never served could win every round.
+            self._increase_timeouts()
+            self._fail(f"abandoned the snapshot of height {download.manifest.height}: no provider remains", now)
+        return sends
+
+    def _fail(self, reason: str | None, now: Instant) -> None:
+        """End an unsuccessful round and double the pause before the next one."""
+        self._last_failure = reason or self._last_failure
+        self._end_round(now.mono_ms + self._pause_ms)
+        self._pause_ms = min(2 * self._pause_ms, MAX_ROUND_PAUSE_MS)
+
+    def _increase_timeouts(self) -> None:
+        self._timeout_factor = min(2 * self._timeout_factor, MAX_TIMEOUT_FACTOR)
+
+    def _end_round(self, next_round_ms: int) -> None:
+        self._phase, self._download = StateSyncPhase.IDLE, None
+        self.output.fetched.clear()
+        self._next_round_ms = next_round_ms
+        for state in self._peers.values():
+            state.is_requested, state.has_responded, state.manifest, state.unverified = False, False, None, None
+
+    def _get_power(self, peers: Iterable[ValidatorId]) -> int:
+        return self.committee.get_power(self.committee.select_members(peers))
+
+    def _is_weak_quorum(self, peers: Iterable[ValidatorId]) -> bool:
+        return self.committee.is_weak_quorum(self.committee.select_members(peers))
+
+    def _is_excluded(self, peer: ValidatorId, now: Instant) -> bool:
+        record = self._faulty.get(peer)
+        return record is not None and now.mono_ms < record.until_ms
+
+    def _is_slow(self, peer: ValidatorId, now: Instant) -> bool:
+        return now.mono_ms < self._slow_until_ms.get(peer, 0)
+
+    def _record_slow(self, peers: Iterable[ValidatorId], now: Instant) -> None:
+        self._slow_until_ms.update(dict.fromkeys(peers, now.mono_ms + SLOW_PENALTY_MS))
+
+    def _record_fault(self, peer: ValidatorId, reason: str, now: Instant) -> None:
+        offences = 1 + (self._faulty[peer].offences if peer in self._faulty else 0)
+        backoff_ms = min(MIN_FAULTY_BACKOFF_MS << (offences - 1), MAX_FAULTY_BACKOFF_MS)
+        self._faulty[peer] = _FaultRecord(reason, offences, now.mono_ms + backoff_ms)

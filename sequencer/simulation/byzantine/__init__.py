@@ -1,5 +1,0 @@
-"""Byzantine validators for the simulator.
-
-`node` hosts the behaviours of `sequencer.byzantine`, `adversary` exposes their actions to the checkers, and `registry`
-assigns behaviours to validators. `twins` and `slow_reader` are behaviours that need a simulated disk or network.
-"""

@@ -1,0 +1,75 @@
+"""The `erc20` workload: signed transfers of the `Token` contract on one embedded EVM rollup."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sequencer.api.contracts import load_contract
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import list_account_entries, make_storage_key
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
+from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.load.traffic import LoadTx, Traffic
+
+MAX_ACCOUNTS = 50_000
+"""Each account takes two of a rollup's genesis entries."""
+TOKEN_ADDRESS = (0xE2C20).to_bytes(20)
+BALANCE = 10**20
+"""Each account's initial amount of wei, and of the token."""
+GAS_BUDGET = 10**9
+"""The gas per second and the burst. No validator can execute that much, so the budget limits nothing."""
+TRANSFER_GAS = 60_000
+_TRANSFER_SELECTOR = keccak(b"transfer(address,uint256)")[:4]
+
+
+def prepare(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+    """Return a network with a raised gas budget in which these keys hold ether and tokens, and their transfers."""
+    network = generate_network(config)
+    (rollup,) = network.genesis.rollups
+    traffic = TokenTraffic(rollup, keys)
+    state = dict(rollup.state)
+    state.update(list_account_entries(TOKEN_ADDRESS, code=load_contract("Token").deployed_bytecode))
+    for address in traffic.addresses:
+        state.update(list_account_entries(address, BALANCE))
+        state[make_storage_key(TOKEN_ADDRESS, get_balance_slot(address))] = BALANCE.to_bytes(32).lstrip(b"\0")
+    genesis = replace(
+        network.genesis,
+        rollups=(replace(rollup, state=tuple(sorted(state.items()))),),
+        parameters=replace(network.genesis.parameters, evm_gas_per_second=GAS_BUDGET, evm_gas_burst=GAS_BUDGET),
+    )
+    return replace(network, genesis=genesis), traffic
+
+
+def get_balance_slot(address: bytes) -> int:
+    """Return the storage slot of a balance. `balanceOf` is the first variable of Token.sol."""
+    return int.from_bytes(keccak(address.rjust(32, b"\0") + bytes(32)))
+
+
+class TokenTraffic:
+    """The accounts take turns to send one unit of the token to a random other account."""
+
+    def __init__(self, rollup: Rollup, keys: Sequence[bytes]) -> None:
+        self._rollup = rollup
+        self._keys = keys
+        self.addresses = [get_address(key) for key in keys]
+        self._random = random.Random(0)
+
+    def make(self, number: int, max_weight: int) -> LoadTx:
+        nonce, index = divmod(number, len(self._keys))
+        recipient = self.addresses[index - self._random.randrange(1, len(self._keys))]
+        unsigned = Transaction(
+            chain_id=self._rollup.chain_id,
+            nonce=nonce,
+            max_fee_per_gas=BASE_FEE,
+            gas=TRANSFER_GAS,
+            to=TOKEN_ADDRESS,
+            data=_TRANSFER_SELECTOR + recipient.rjust(32, b"\0") + (1).to_bytes(32),
+        )
+        signed = sign_transaction(unsigned, self._keys[index])
+        item = EvmBundle((signed,), (self._rollup.id,), EvmTerms(), encode_evm_item([signed.raw]))
+        return LoadTx.from_signed(number, item)

@@ -1,0 +1,182 @@
+"""Start validators with default settings, put them under load and measure their CPU time and memory."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import statistics
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import NoReturn
+
+import psutil
+import trio
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import LocalError
+from sequencer.sdk.client import Client
+from sequencer.testing.bench.bare_vm import BareVm
+from sequencer.testing.bench.workloads import WORKLOADS
+from sequencer.testing.devnet.directory import RunOptions, create
+from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.devnet.process import NodeProcess, fork_node, require_running, stop_nodes, wait_until_ready
+from sequencer.testing.devnet.temporary import temporary_directory
+from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
+from sequencer.testing.load.tracker import LoadReport
+
+DEFAULT_ACCOUNTS = 10_000
+ACCEPT_SECONDS = 2.0
+"""How long the SDK retries a transaction that overloaded validators reject."""
+SAMPLE_SECONDS = 0.25
+VERIFICATIONS_PER_SAMPLE = 12
+BARE_TRANSACTIONS_PER_SAMPLE = 6
+
+
+@dataclass(frozen=True, slots=True)
+class BenchReport:
+    """The results and cost of one run, including the wait for its last outcomes."""
+
+    phases: Sequence[LoadReport]
+    cpu_seconds: float
+    """User and system time of all threads, as the mean per validator."""
+    client_cpu_seconds: float
+    verify_samples_us: Sequence[float]
+    rss_mb: float
+    """The greatest resident memory sampled from any validator."""
+    bare_vm_us: float | None = None
+    """The CPU time per transaction of the EVM without a node, if the workload consists of Ethereum transactions."""
+
+    @property
+    def verify_us(self) -> float:
+        """V, the mean CPU time of one Ed25519 verification during the run."""
+        return round(statistics.fmean(self.verify_samples_us), 1)
+
+    @property
+    def load(self) -> LoadReport:
+        """The report of the only phase."""
+        (load,) = self.phases
+        return load
+
+    def to_json(self) -> dict[str, object]:
+        """Return the result of a run with one phase."""
+        final = self.load.final
+        result = {
+            **self.load.to_json(),
+            "cpu_us_per_tx": round(1e6 * self.cpu_seconds / final, 1) if final else None,
+            "verify_us": self.verify_us,
+            "min_verify_us": min(self.verify_samples_us),
+            "cpu_v_per_tx": round(1e6 * self.cpu_seconds / final / self.verify_us, 2) if final else None,
+            "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
+            "rss_mb": self.rss_mb,
+        }
+        if self.bare_vm_us is not None and self.cpu_seconds:
+            result["per_cpu_s"] = round(final / self.cpu_seconds, 1)
+            result["bare_vm_per_cpu_s"] = round(1e6 / self.bare_vm_us, 1)
+            result["bare_vm_ratio"] = round(final / self.cpu_seconds * self.bare_vm_us / 1e6, 2)
+        return result
+
+
+@dataclass(frozen=True, slots=True)
+class BenchNetwork:
+    """Running validators and their load generator. The methods raise `DevnetError` if a validator has exited."""
+
+    genesis: Genesis
+    nodes: list[NodeProcess]
+    generator: LoadGenerator
+    keys: Sequence[bytes]
+    """The private keys of the funded accounts."""
+    bare_vm: BareVm | None = None
+
+    def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
+        """Sign the transactions, send them and wait for their outcomes."""
+        self.generator.presign(phases)
+        return trio.run(self._measure, phases, on_second)
+
+    def read_cpu_seconds(self) -> float:
+        """Return the mean CPU time that the validators have used since they started."""
+        times = [process.cpu_times() for process in self._get_processes()]
+        return statistics.fmean(entry.user + entry.system for entry in times)
+
+    def read_rss_mb(self) -> float:
+        """Return the resident memory of the largest validator."""
+        return round(max(int(process.memory_info().rss) for process in self._get_processes()) / 1e6, 1)
+
+    def _get_processes(self) -> list[psutil.Process]:
+        require_running(self.nodes)
+        return [psutil.Process(node.pid) for node in self.nodes]
+
+    async def _measure(self, phases: Sequence[Phase], on_second: ProgressCallback) -> BenchReport:
+        rss_mb, verify_us = [], []
+
+        async def sample() -> None:
+            # A shared machine's speed varies from second to second, so baselines must cover the period of the run.
+            while True:
+                rss_mb.append(self.read_rss_mb())
+                verify_us.append(measure_verify_us(VERIFICATIONS_PER_SAMPLE))
+                if self.bare_vm:
+                    self.bare_vm.execute(BARE_TRANSACTIONS_PER_SAMPLE)
+                await trio.sleep(SAMPLE_SECONDS)
+
+        async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
+            nursery.start_soon(sample)
+            cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
+            reports = await self.generator.run(client, phases, on_second)
+            cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
+            nursery.cancel_scope.cancel()
+        bare_vm_us = self.bare_vm.pop_us_per_transaction() if self.bare_vm else None
+        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us)
+
+
+@contextmanager
+def bench_network(
+    workload: str = "transfer", accounts: int = DEFAULT_ACCOUNTS, validators: int = 4
+) -> Iterator[BenchNetwork]:
+    """Start a fully connected network in a temporary directory, and remove it on exit. Use outside `trio.run`."""
+    chosen = WORKLOADS[workload]
+    if not 2 <= accounts <= chosen.max_accounts:
+        raise LocalError(f"--accounts: expected 2..{chosen.max_accounts}, got {accounts}")
+    config = DevnetConfig(validators, chosen.rollups, seed=None)
+    keys = [secrets.token_bytes(32) for _ in range(accounts)]
+    network, traffic = chosen.prepare(config, keys)
+    options = RunOptions(port=0, durability="fsync", is_gossip_enabled=True, disabled_lanes=(), allowed_peer_ids=())
+    with temporary_directory() as directory:
+        homes = create(directory, config, options, network)
+        genesis = network.genesis
+        nodes = [fork_node(home.config.name, home.path, exec_node) for home in homes]
+        try:
+            bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
+            trio.run(wait_until_ready, nodes, validators - 1)
+            yield BenchNetwork(genesis, nodes, LoadGenerator(traffic, ACCEPT_SECONDS), keys, bare_vm)
+        finally:
+            trio.run(stop_nodes, nodes)
+
+
+def exec_node(home: Path) -> NoReturn:
+    """Replace a forked child with `sequencer node`, so that its memory includes none of the load generator's."""
+    arguments = ("node", "--home", str(home), "--stop-when-stdin-closes", "--json")
+    os.execv(sys.executable, (sys.executable, "-m", "sequencer", *arguments))
+
+
+def measure_verify_us(count: int = 2_000) -> float:
+    """Return the median CPU time of `count` Ed25519 verifications in microseconds, which excludes cold caches."""
+    times_ns = []
+    for case in _make_signatures(count):
+        start = time.thread_time_ns()
+        verify_ed25519(*case)
+        end = time.thread_time_ns()
+        clock_cost = time.thread_time_ns() - end
+        times_ns.append(end - start - clock_cost)
+    return round(statistics.median(times_ns) / 1_000, 1)
+
+
+@cache
+def _make_signatures(count: int) -> list[tuple[bytes, bytes, bytes]]:
+    signer = Ed25519Signer(bytes(32))
+    messages = [number.to_bytes(64, "big") for number in range(count)]
+    return [(signer.public_key, message, signer.sign(message)) for message in messages]

@@ -1,0 +1,68 @@
+"""The transactions that `sequencer bench` sends."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.genesis import DATA_VM, Genesis
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.testing.bench import erc20
+from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx, Traffic
+
+MAX_ACCOUNTS = 100_000
+ENTRY_BYTES = 512
+MAX_ENTRIES_PER_TX = 120
+
+
+def _prepare_builtin(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+    accounts = [Account(key) for key in keys]
+    network = generate_network(config, funded=[account.address for account in accounts])
+    return network, BenchTraffic(network.genesis, accounts)
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """A set of rollups. Each transaction has one leg on every rollup."""
+
+    rollups: str
+    unit: str
+    default_rate: float
+    prepare: Callable[[DevnetConfig, Sequence[bytes]], tuple[NetworkSpec, Traffic]] = _prepare_builtin
+    """Returns a network that funds the accounts with these private keys, and their transactions."""
+    max_accounts: int = MAX_ACCOUNTS
+
+
+WORKLOADS = {
+    "transfer": Workload("alpha:transfer", "Transfers", 500),
+    "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
+    "data": Workload("alpha:data", "512-byte entries", 5_000),
+    "erc20": Workload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
+}
+
+
+class BenchTraffic:
+    """The accounts take turns to sign. A leg pays a random other account, or publishes random data entries."""
+
+    def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
+        self._genesis = genesis
+        self._accounts = accounts
+        self._random = random.Random(0)
+
+    def make(self, number: int, max_weight: int) -> LoadTx:
+        sequence, index = divmod(number, len(self._accounts))
+        payer = self._accounts[index]
+        builder = BundleBuilder(self._genesis)
+        weight = 1
+        for rollup in self._genesis.rollups:
+            if rollup.vm == DATA_VM:
+                weight = min(max_weight, MAX_ENTRIES_PER_TX)
+                builder.add_data(rollup.name, payer, [self._random.randbytes(ENTRY_BYTES) for _ in range(weight)])
+            else:
+                recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]
+                builder.add_leg(rollup.name, payer, [operation("transfer", LOAD_ASSET, recipient.address, 1)])
+        bundle = builder.build(payer, sequence, 0, valid_until=VALID_HEIGHTS)
+        return LoadTx.from_signed(number, sign_bundle(bundle, [payer]), weight)

@@ -1,0 +1,242 @@
+"""The base class of Byzantine behaviours.
+
+A replica consumes events and returns effects. A `Host` passes both through its behaviours, which may drop events
+and replace effects. A behaviour *fires* when it affects a correct validator. The host counts this in order to
+detect behaviours that have stopped testing anything.
+
+Behaviours name peers by id and lanes by index. They act only in the epochs in which their node is a validator.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TypeVar
+
+from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash
+from sequencer.protocol.chain.block import BlockHeader, Proposal
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.host.effects import Broadcast, Effect, UpdateMembership
+from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.peer_messages import PeerMessage, get_message_epoch
+from sequencer.protocol.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+from sequencer.testing.byzantine.host import BoundedDict, Host
+
+MessageT = TypeVar("MessageT", bound=PeerMessage)
+
+
+class Behaviour:
+    """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol."""
+
+    name = "honest"
+    needs_epochs = False
+    """Whether it acts only when an epoch ends."""
+    needs_encrypted = False
+    """Whether it acts only on blocks with encrypted bundles."""
+    is_member_only = True
+    """If false, it also acts outside the committee and sees the messages of other epochs."""
+
+    def __init__(self, node: Host, rng: random.Random) -> None:
+        self.node = node
+        self.rng = rng
+        self.committee = node.config.genesis.committee
+        """The committee of the epoch to which the effects being rewritten belong."""
+        self.index: ValidatorIndex = 0
+        """This validator's index in it, which is meaningful only if `signer` is set."""
+        self.signer: Signer | None = None
+        self.peers: tuple[ValidatorId, ...] = ()
+        """The other members."""
+        self._has_entered = False
+        self._substitutes: dict[Digest, Digest] = BoundedDict()
+        """The digests of substituted blocks, keyed by the digest of the block that the replica proposed."""
+
+    def enter_epoch(self, committee: Committee) -> None:
+        """Adopt the committee and this node's keys in it. The host calls this before it starts a replica."""
+        if self._has_entered and committee.epoch == self.committee.epoch:
+            return
+        index, keys = (self.node.replica or self.node).config.find_member(committee)
+        self._has_entered, self.committee = True, committee
+        self.index, self.signer = index or 0, None if keys is None else keys.signer
+        self.peers = tuple(each.id for other, each in enumerate(committee.validators) if other != index)
+        self.on_epoch()
+
+    @property
+    def is_active(self) -> bool:
+        return self.signer is not None or not self.is_member_only
+
+    # Hooks
+
+    def start(self) -> None:
+        """Initialize the behaviour. This runs once for each instance, when the node first starts."""
+
+    def on_epoch(self) -> None:
+        """Reset whatever is keyed by view, lane or position. This runs before `start` and in each later epoch."""
+
+    def on_event(self, event: Event) -> bool:
+        """Inspect an event and return whether the replica should receive it."""
+        return True
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        """Return the effects to perform in place of one that the replica produced."""
+        return (effect,)
+
+    # Helpers for subclasses
+
+    @property
+    def now(self) -> Instant:
+        """The time on this node's clocks."""
+        return self.node.get_instant()
+
+    def record_fired(self) -> None:
+        """Count one occasion on which this behaviour affected a correct validator."""
+        self.node.adversary.fired[self.name] += 1
+
+    def track(self, message: MessageT) -> MessageT:
+        """Return `message`, and count the behaviour as fired whenever a correct validator receives it."""
+        self.node.adversary.track(message, self.name)
+        return message
+
+    def send(self, peer: ValidatorId, message: PeerMessage, delay_us: int = 0) -> None:
+        """Send a tracked message without involving the replica."""
+        self.track(message)
+        self.node.call_later(delay_us, self.node.send, peer, message)
+
+    def repeat(self, interval_us: int, action: Callable[[], None]) -> None:
+        """Call `action` now and then at random intervals of at most `interval_us`, except while it cannot act."""
+        if self.node.is_running and self.is_active:
+            action()
+        self.node.call_later(self.rng.randint(interval_us // 2, interval_us), self.repeat, interval_us, action)
+
+    def is_correct(self, peer: ValidatorId) -> bool:
+        """Return whether a validator is not Byzantine."""
+        return peer not in self.node.adversary.members
+
+    def sign(self, kind: SignatureKind, number: int, digest: Digest) -> bytes:
+        """Sign a digest for the view, height or lane position `number` with this validator's key."""
+        assert self.signer is not None
+        return self.signer.sign(
+            compute_signing_bytes(self.node.config.genesis.chain_id, self.committee.epoch, kind, number, digest)
+        )
+
+    def make_vote(self, kind: VoteKind, view: View, digest: Digest, entry: Certificate | None = None) -> Vote:
+        """Return a signed vote. `entry` is the certificate with which the voter claims to have entered the view."""
+        signature = self.sign(SignatureKind(kind), view, digest)
+        return Vote(kind, self.committee.epoch, view, digest, signature, entry_certificate=entry)
+
+    def make_proposal(self, header: BlockHeader, justification: tuple[Certificate, ...]) -> Proposal:
+        """Return a signed proposal without validating the header."""
+        return Proposal(header, justification, self.sign(SignatureKind.PROPOSAL, header.view, header.digest))
+
+    def propose_instead(self, proposal: Proposal, header: BlockHeader) -> tuple[Effect, ...]:
+        """Broadcast a proposal of `header` in place of the replica's proposal."""
+        if header == proposal.header:
+            return (Broadcast(proposal),)
+        self._substitutes[proposal.header.digest] = header.digest
+        return (Broadcast(self.track(self.make_proposal(header, proposal.justification))),)
+
+    def redirect_vote(self, effect: Effect) -> tuple[Effect, ...]:
+        """Turn the replica's vote for its own block into a vote for the block passed to `propose_instead`."""
+        vote = get_own_vote(effect)
+        if vote is None or vote.digest not in self._substitutes:
+            return (effect,)
+        return (Broadcast(self.make_vote(vote.kind, vote.view, self._substitutes[vote.digest])),)
+
+    def make_batch(self, position: Position, parent: Digest, payload: bytes, item_count: int) -> Batch:
+        """Return a signed batch in this validator's lane without validating its contents."""
+        header = BatchHeader(
+            self.committee.epoch,
+            self.index,
+            position,
+            parent,
+            compute_payload_hash(payload),
+            len(payload),
+            item_count,
+        )
+        return Batch(header, self.sign(SignatureKind.BATCH_HEADER, position, header.digest), payload)
+
+    def draw_digest(self) -> Digest:
+        """Return a random digest, which matches no existing object."""
+        return self.rng.randbytes(32)
+
+
+class RewritingLeader(Behaviour):
+    """Base class of behaviours that alter each block that the replica proposes and vote for the altered block."""
+
+    def on_epoch(self) -> None:
+        self._headers: dict[Digest, BlockHeader] = BoundedDict()
+        if self.committee.epoch == 0:
+            self._headers[self.node.config.genesis.header.digest] = self.node.config.genesis.header
+
+    def on_event(self, event: Event) -> bool:
+        if isinstance(event, MessageReceived) and isinstance(event.message, Proposal):
+            self._headers[event.message.header.digest] = event.message.header
+        return True
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        proposal = get_own_proposal(effect)
+        if proposal is None:
+            return self.redirect_vote(effect)
+        header = self.rewrite(proposal.header, self._headers.get(proposal.header.parent_digest))
+        self._headers[header.digest] = header
+        return self.propose_instead(proposal, header)
+
+    def get_header(self, digest: Digest) -> BlockHeader | None:
+        """Return the header of a proposal that this validator has sent or received."""
+        return self._headers.get(digest)
+
+    def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
+        """Return the header to propose instead of `header`. `parent` is None if its proposal was never received."""
+        return header
+
+
+def make_child_header(parent: BlockHeader) -> BlockHeader:
+    """Return a header that extends `parent` in the next view and orders nothing new."""
+    return replace(
+        parent,
+        view=parent.view + 1,
+        height=parent.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=parent.time_ms + 1,
+    )
+
+
+def get_own_proposal(effect: Effect) -> Proposal | None:
+    """Return the proposal that the effect broadcasts, if any."""
+    if isinstance(effect, Broadcast) and isinstance(effect.message, Proposal):
+        return effect.message
+    return None
+
+
+def get_own_vote(effect: Effect) -> Vote | None:
+    """Return the vote that the effect broadcasts, if any. Retransmissions are ignored."""
+    if isinstance(effect, Broadcast) and isinstance(effect.message, Vote) and not effect.message.is_resend:
+        return effect.message
+    return None
+
+
+def filter_event(behaviours: Sequence[Behaviour], event: Event) -> bool:
+    """Show an event to every behaviour, and return whether all of them let the replica receive it."""
+    epoch = get_message_epoch(event.message) if isinstance(event, MessageReceived) else None
+    verdicts = [
+        behaviour.on_event(event)
+        for behaviour in behaviours
+        if not behaviour.is_member_only or (behaviour.is_active and epoch in (None, behaviour.committee.epoch))
+    ]
+    return all(verdicts)
+
+
+def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
+    """Pass the replica's effects through each behaviour in turn. `UpdateMembership` marks where an epoch starts."""
+    for behaviour in behaviours:
+        rewritten: list[Effect] = []
+        for effect in effects:
+            if isinstance(effect, UpdateMembership):
+                behaviour.enter_epoch(effect.membership.committee)
+            rewritten.extend(behaviour.on_effect(effect) if behaviour.is_active else (effect,))
+        effects = tuple(rewritten)
+    return effects

@@ -1,0 +1,79 @@
+"""The interface between Byzantine behaviours and the node that runs them."""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.primitives import Digest, Epoch, Instant, ValidatorId, View
+
+if TYPE_CHECKING:
+    from sequencer.replica.config import ReplicaConfig
+    from sequencer.replica.replica import Replica
+
+MILLISECOND = 1_000
+"""Behaviours measure delays in microseconds."""
+SECOND = 1_000_000
+MAX_TABLE_ENTRIES = 1_024
+
+_Key = TypeVar("_Key")
+_Value = TypeVar("_Value")
+
+
+class BoundedDict(OrderedDict[_Key, _Value]):
+    """A dictionary that keeps its newest `MAX_TABLE_ENTRIES` keys, because a devnet can run indefinitely."""
+
+    def __setitem__(self, key: _Key, value: _Value) -> None:
+        super().__setitem__(key, value)
+        if len(self) > MAX_TABLE_ENTRIES:
+            self.popitem(last=False)
+
+
+class Adversary:
+    """The state that behaviours share. A simulation has one for all its nodes, and a real process has its own."""
+
+    def __init__(self, members: frozenset[ValidatorId]) -> None:
+        self.members = members
+        """The Byzantine validators."""
+        self.proposal_recipients: dict[tuple[Epoch, View], dict[Digest, set[ValidatorId]]] = BoundedDict()
+        """For each epoch and view with an equivocating leader, the peers that were sent each block."""
+        self.fired: Counter[str] = Counter()
+        """How often each behaviour affected a correct validator."""
+        self.tracked: dict[int, tuple[PeerMessage, str]] = BoundedDict()
+
+    def track(self, message: PeerMessage, name: str) -> None:
+        """Attribute this message object to the behaviour `name`."""
+        self.tracked[id(message)] = (message, name)  # Holding a reference prevents reuse of the id.
+
+    def record_delivery(self, message: PeerMessage) -> None:
+        """Count a message to a correct validator as a firing of the behaviour that tracks it, if any."""
+        if entry := self.tracked.get(id(message)):
+            self.fired[entry[1]] += 1
+
+
+class Host(Protocol):
+    """A validator that passes its replica's events and effects through behaviours."""
+
+    @property
+    def config(self) -> ReplicaConfig: ...
+
+    @property
+    def adversary(self) -> Adversary: ...
+
+    @property
+    def replica(self) -> Replica | None:
+        """The replica, or None while the node is down."""
+
+    @property
+    def is_running(self) -> bool: ...
+
+    def get_instant(self) -> Instant:
+        """Return the time on this node's clocks."""
+
+    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
+        """Send a message without passing it through the behaviours."""
+
+    def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
+        """Run `callback(*args)` after `delay_us` microseconds."""

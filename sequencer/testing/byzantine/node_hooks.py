@@ -1,0 +1,59 @@
+"""Make a devnet node Byzantine as its settings ask, and export how often each behaviour fires."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+
+from prometheus_client import CollectorRegistry
+from prometheus_client.core import CounterMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from sequencer.node.home.config import DevnetFaultsConfig
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import Home
+from sequencer.node.home.identity import find_executor_identity
+from sequencer.node.node import NodeHooks
+from sequencer.node.runtime.driver import Core
+from sequencer.replica.replica import Replica
+from sequencer.testing.byzantine.core import ByzantineCore
+from sequencer.testing.byzantine.faulty_executor import falsify_votes
+from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
+
+
+def check_behaviours(faults: DevnetFaultsConfig) -> None:
+    """Raise `ConfigError` if the settings name a behaviour that does not exist."""
+    for name in faults.behaviours:
+        if name not in VALIDATOR_BEHAVIOURS:
+            raise ConfigError("devnet.behaviours", f"expected any of {', '.join(VALIDATOR_BEHAVIOURS)}, got {name!r}")
+
+
+def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
+    """Return `hooks` with the behaviours that the home's settings name. Raises `ConfigError` for an unknown one."""
+    check_behaviours(home.config.devnet)
+    if home.config.devnet.behaviours:
+        hooks = replace(hooks, wrap_replica=partial(_wrap_replica, home.config.devnet))
+    if home.config.executor.behaviour and (identity := find_executor_identity(home)) is not None:
+        hooks = replace(hooks, transform_votes=partial(falsify_votes, home.genesis.chain_id, identity))
+    return hooks
+
+
+def _wrap_replica(faults: DevnetFaultsConfig, replica: Replica, registry: CollectorRegistry) -> Core:
+    validators = replica.config.genesis.validators
+    accomplices = frozenset(index for index, each in enumerate(validators) if each.name in faults.accomplices)
+    core = ByzantineCore(replica, [VALIDATOR_BEHAVIOURS[name] for name in faults.behaviours], accomplices)
+    registry.register(_FiredCollector(core))
+    return core
+
+
+@dataclass(frozen=True, eq=False)
+class _FiredCollector(Collector):
+    core: ByzantineCore
+
+    def collect(self) -> Iterator[Metric]:
+        description = "Times a Byzantine behaviour acted on a correct validator."
+        family = CounterMetricFamily("sequencer_byzantine_fired", description, labels=["behaviour"])
+        for name in sorted({behaviour.name for behaviour in self.core.behaviours}):
+            family.add_metric([name], self.core.adversary.fired[name])
+        yield family

@@ -1,0 +1,55 @@
+"""Read the checker's markers and ether from an anvil rollup through the standard Ethereum methods.
+
+The accounts of such a rollup cannot be listed, and reading one account for each bundle would be too slow. Each bundle
+therefore pays a different power of two to a shared recipient, and that bit of the recipient's balance is its marker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from sequencer.testing.chaos.invariants import State
+from sequencer.testing.chaos.rpc import CallError, call
+
+MARKERS_PER_RECIPIENT = 56
+"""The largest payment is then 0.04 ether."""
+
+
+def make_marker_key(recipient: str, bit: int) -> str:
+    """Return the key that stands for one bit of a recipient's balance in a sampled state."""
+    return f"{recipient}/{bit}"
+
+
+class ClientStateReader:
+    """Reads one rollup from any of its executors. Addresses are in lower-case hex."""
+
+    def __init__(self, senders: Collection[str]) -> None:
+        self._senders = senders
+        self._fees = [0]
+        """The wei that the senders have paid in fees up to each block."""
+
+    def read(self, url: str, number: int, recipients: Collection[str]) -> tuple[State, int]:
+        """Return the markers after block `number`, and the accounts' total wei including the fees that they have paid.
+
+        Raises:
+            CallError: The executor did not respond or lacks the block.
+        """
+        accounts = (*self._senders, *recipients)
+        balances = {address: int(call(url, "eth_getBalance", address, hex(number)), 16) for address in accounts}
+        markers = {
+            make_marker_key(recipient, bit): "1"
+            for recipient in recipients
+            for bit in range(MARKERS_PER_RECIPIENT)
+            if balances[recipient] >> bit & 1
+        }
+        return markers, sum(balances.values()) + self._read_fees(url, number)
+
+    def _read_fees(self, url: str, number: int) -> int:
+        while len(self._fees) <= number:
+            receipts = call(url, "eth_getBlockReceipts", hex(len(self._fees)))
+            if receipts is None:
+                raise CallError(f"{url} lacks block {len(self._fees)}")
+            own = (receipt for receipt in receipts if receipt["from"].lower() in self._senders)
+            fees = sum(int(receipt["gasUsed"], 16) * int(receipt["effectiveGasPrice"], 16) for receipt in own)
+            self._fees.append(self._fees[-1] + fees)
+        return self._fees[number]

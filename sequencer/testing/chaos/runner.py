@@ -1,0 +1,114 @@
+"""Run a schedule of faults on a new devnet while the checker is watching."""
+
+from __future__ import annotations
+
+import contextlib
+import statistics
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
+
+from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.chaos.invariants import Violation
+from sequencer.testing.chaos.schedule import FULL_NODES, ROLLUPS, VALIDATORS, Episode, Fault, Step, draw_schedule
+from sequencer.testing.devnet.api import Devnet
+
+
+class Injection(NamedTuple):
+    """A fault, and the seconds into the run at which it began and at which its healing began."""
+
+    fault: Fault
+    start: float
+    end: float
+
+
+class Latency(NamedTuple):
+    """The seconds into the run at which a bundle was first sent, and the seconds until its decision was seen."""
+
+    group: str
+    sent_at: float
+    seconds: float
+
+
+@dataclass(slots=True)
+class ChaosResult:
+    """The observations of one run."""
+
+    seed: int
+    minutes: float
+    seconds: float = 0.0
+    """The actual duration, including the final checks."""
+    height: int = 0
+    injections: list[Injection] = field(default_factory=list)
+    violations: list[Violation] = field(default_factory=list)
+    outcomes: Counter[str] = field(default_factory=Counter)
+    latencies: list[Latency] = field(default_factory=list)
+
+    def to_json(self) -> dict[str, object]:
+        latencies = [latency.seconds for latency in self.latencies]
+        return {
+            "seed": self.seed,
+            "seconds": round(self.seconds, 1),
+            "height": self.height,
+            "bundles": dict(self.outcomes),
+            "p50_ms": round(1_000 * statistics.median(latencies)) if latencies else None,
+            "max_ms": round(1_000 * max(latencies)) if latencies else None,
+            "faults": dict(sorted(Counter(injection.fault.kind for injection in self.injections).items())),
+            "violations": [violation._asdict() for violation in self.violations],
+        }
+
+
+def run_chaos(seed: int, minutes: float, on_progress: Callable[[str], None]) -> ChaosResult:
+    """Inject the faults of `draw_schedule`, and stop early at a violation.
+
+    An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
+    than `minutes`, but injects the same faults.
+    """
+    result = ChaosResult(seed, minutes)
+    with Devnet(validators=len(VALIDATORS), rollups=ROLLUPS, full_nodes=len(FULL_NODES)) as devnet:
+        checker, started = Checker(devnet), time.monotonic()
+        with contextlib.suppress(ViolationError), checker:
+            _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes), started, result, on_progress)
+        result.seconds = time.monotonic() - started
+    result.height, result.violations, result.outcomes = (
+        checker.chain.height,
+        checker.violations,
+        checker.count_outcomes(),
+    )
+    result.latencies = [
+        Latency(submission.group, submission.sent_at - started, submission.decided_at - submission.sent_at)
+        for submission in checker.workload.submissions
+        if submission.decided_at is not None
+    ]
+    return result
+
+
+def _run_episodes(
+    devnet: Devnet,
+    checker: Checker,
+    episodes: Sequence[Episode],
+    started: float,
+    result: ChaosResult,
+    on_progress: Callable[[str], None],
+) -> None:
+    for number, episode in enumerate(episodes, start=1):
+        time.sleep(max(0.0, started + episode.start - time.monotonic()))
+        start = time.monotonic() - started
+        state = f"height {checker.chain.height}, {len(checker.workload.submissions)} bundles"
+        on_progress(f"{start:>5.0f} s  {number}/{len(episodes)}  {state}: {'; '.join(map(str, episode.faults))}")
+        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.steps])
+        time.sleep(episode.seconds)
+        result.injections += [Injection(fault, start, time.monotonic() - started) for fault in episode.faults]
+        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
+        checker.heal()
+        if checker.violations:
+            return
+
+
+def _run_steps(devnet: Devnet, checker: Checker, steps: Sequence[Step]) -> None:
+    for step in steps:
+        options = {"one_way": True} if step.is_one_way else {}
+        checker.inject(partial(getattr(devnet, step.verb), *step.arguments, **options))

@@ -1,0 +1,332 @@
+"""Sign and submit the bundles that the checker verifies.
+
+The workload covers built-in, external, data, EVM and anvil rollups, and one bundle in four is designed to abort. One in
+three is encrypted, except on anvil rollups. The workload spends from the devnet's `load` accounts and from the Ethereum
+accounts 1 to 8. Each sequence of an account has at most one undecided bundle, so a lost bundle cannot hide behind
+another, and a stalled chain bounds the backlog.
+"""
+
+from __future__ import annotations
+
+import secrets
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import cycle
+from pathlib import Path
+from typing import Any
+
+from sequencer.api.encoding import to_hex
+from sequencer.api.keys import read_key
+from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.codec import decode
+from sequencer.protocol.committee import Committee, Validators, make_committee
+from sequencer.protocol.crypto.pvss import Recipients
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address
+from sequencer.protocol.items.bundle import Bundle, BundleHeader, Equals
+from sequencer.protocol.items.client_bundle import check_client_transactions, make_client_legs
+from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.share_allocation import allocate_shares
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.evm import SignedItem, add_plaintext_marker, bind_and_sign
+from sequencer.testing.chaos.client_state import MARKERS_PER_RECIPIENT, make_marker_key
+from sequencer.testing.chaos.invariants import Decision, Marker
+from sequencer.testing.chaos.rpc import CallError, call
+from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
+from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX, derive_key
+from sequencer.vm.discovery import find_standard_operations
+from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
+
+MAX_LEGS = 3
+ABORT_PERIOD = 4
+ENCRYPTION_PERIOD = 3
+VALID_HEIGHTS = 100_000
+NO_EXPIRY = 2**40
+EVM_GAS = 60_000
+RESEND_SECONDS = 2.0
+CLIENT_START_SECONDS = 30.0
+
+
+@dataclass(slots=True)
+class Submission:
+    """A signed bundle and what became of it. Times are values of `time.monotonic`."""
+
+    group: str
+    """The rollups that the bundle touches, such as "alpha+beta"."""
+    marker: Marker
+    item: bytes
+    release: Callable[[Decision], None]
+    """Makes the payer's next sequence number available."""
+    encrypted_id: str | None = None
+    """Set if `item` is an encrypted bundle. The marker then belongs to its plaintext."""
+    sent_at: float = 0.0
+    resend_at: float = 0.0
+    accepted_by: str | None = None
+    decided_at: float | None = None
+    decision: Decision | None = None
+
+
+class Workload:
+    """The bundles of one run. Its methods may be called from several threads."""
+
+    def __init__(self, ready: Mapping[str, Any], url: str) -> None:
+        """Continue from the sequence numbers at `url`. Raise `LocalError` if no rollup has a supported VM."""
+        self.genesis = Genesis.from_bytes(Path(ready["genesis"]).read_bytes())
+        self.submissions: list[Submission] = []
+        self._pending: dict[str, Submission] = {}
+        self._lock = threading.Lock()
+        self._operations = {rollup.name: find_standard_operations(rollup) for rollup in self.genesis.rollups}
+        self.native_rollups = [rollup for rollup in self.genesis.rollups if "set" in self._operations[rollup.name]]
+        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == EVM_VM]
+        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == ANVIL_VM]
+        self.client_recipients: list[str] = []
+        self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
+        embedded = [rollup for rollup in self.native_rollups if rollup.kind is RollupKind.EMBEDDED]
+        groups = [
+            *_split(embedded),
+            *([*embedded[:1], rollup] for rollup in self.native_rollups if rollup not in embedded),
+            *([rollup, *embedded[:1]] for rollup in self.genesis.rollups if rollup.vm == DATA_VM),
+            *_split(self.evm_rollups),
+            *_split(self.client_rollups),
+        ]
+        if not groups:
+            raise LocalError(
+                "rollups: the checker needs a rollup with the VM key_value, transfer, amm, data, evm or anvil"
+            )
+        self.groups = {"+".join(rollup.name for rollup in group): group for group in groups}
+        self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
+        self._recipients: deque[Recipients] = deque(maxlen=2)
+        """The newest two, which are those of the current and the next committee."""
+        self._add_recipients(self.genesis.committee)
+        self._refresh_at = 0.0
+        self._height = call(url, "seq_status")["height"]
+        self._channels: deque[tuple[Account, int, int]] = deque()
+        for entry in ready["accounts"]:
+            if entry["name"].startswith("load"):
+                payer = Account(read_key(Path(entry["key_file"])))
+                sequences = call(url, "seq_getAccount", address=entry["address"])["pending_sequences"]
+                self._channels += [(payer, channel, int(sequence)) for channel, sequence in enumerate(sequences)]
+        self._evm_keys = deque(derive_key(index) for index in range(1, FAUCET_INDEX))
+        self.evm_senders = [to_hex(get_address(key)) for key in self._evm_keys]
+        self._nonces: dict[tuple[bytes, int | None], int] = {}
+        executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
+        for rollup in (*self.evm_rollups, *self.client_rollups):
+            endpoint = f"{executors.get(rollup.name, url)}/evm/{rollup.name}"
+            for key, address in zip(self._evm_keys, self.evm_senders, strict=True):
+                self._nonces[key, rollup.chain_id] = _read_nonce(endpoint, address)
+
+    @property
+    def pending(self) -> list[Submission]:
+        """The bundles that have been sent and are not decided."""
+        with self._lock:
+            return list(self._pending.values())
+
+    def send_next(self, validator: str, url: str) -> None:
+        """Sign and submit one bundle, unless all payers are busy. Raise `CallError` if the submission fails."""
+        self._refresh_recipients(url)
+        with self._lock:
+            group, number = next(self._turns)
+            vm, turn = self.groups[group][0].vm, number % ABORT_PERIOD
+            encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients)
+            if ((vm != EVM_VM or encrypt) and not self._channels) or (vm in (EVM_VM, ANVIL_VM) and not self._evm_keys):
+                return
+            if vm == ANVIL_VM:
+                submission = self._sign_client(group, turn)
+            else:
+                submission = (self._sign_evm if vm == EVM_VM else self._sign_native)(group, turn, encrypt)
+            submission.sent_at = time.monotonic()
+            submission.resend_at = submission.sent_at + RESEND_SECONDS
+            self.submissions.append(submission)
+            self._pending[submission.marker.bundle_id] = submission
+        _submit(submission, validator, url)
+
+    def resend(self, validator: str, url: str) -> None:
+        """Submit the bundles that no validator has accepted. Resending an accepted one would conceal its loss."""
+        for submission in self.pending:
+            if submission.accepted_by is None and submission.resend_at <= time.monotonic():
+                submission.resend_at = time.monotonic() + RESEND_SECONDS
+                _submit(submission, validator, url)
+
+    def record(self, decisions: Mapping[str, Decision]) -> None:
+        """Note the outcomes of pending bundles."""
+        with self._lock:
+            for bundle_id, submission in list(self._pending.items()):
+                encrypted = decisions.get(submission.encrypted_id or "")
+                decision = encrypted if encrypted and not encrypted.is_committed else decisions.get(bundle_id)
+                if decision is not None:
+                    del self._pending[bundle_id]
+                    submission.decided_at, submission.decision = time.monotonic(), decision
+                    submission.release(decision)
+
+    def _refresh_recipients(self, url: str) -> None:
+        """Follow changes of the committee. The checker sends only to honest nodes, so it needs no proof."""
+        if time.monotonic() >= self._refresh_at:
+            self._refresh_at = time.monotonic() + RESEND_SECONDS
+            with suppress(CallError):
+                found = call(url, "seq_getNextCommittee")
+                validators = decode(bytes.fromhex(found["validators"][2:]), Validators, "validators")
+                self._add_recipients(make_committee(self.genesis.chain_id, found["epoch"], validators))
+
+    def _add_recipients(self, committee: Committee) -> None:
+        with self._lock:
+            if (allocation := allocate_shares(committee)) and allocation.recipients not in self._recipients:
+                self._recipients.append(allocation.recipients)
+
+    def _encrypt(self, submission: Submission, header: Bundle | BundleHeader, payer: Account, gas: int = 0) -> None:
+        bundle = make_encrypted_bundle(submission.item, header, self._recipients, secrets.token_bytes(32), gas)
+        submission.item, submission.encrypted_id = sign_bundle(bundle, [payer]).item_bytes, to_hex(bundle.id)
+
+    def _sign_native(self, group: str, turn: int, encrypt: bool) -> Submission:
+        rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
+        payer, channel, sequence = self._channels.popleft()
+        key = f"kv/checker/{secrets.token_hex(8)}"
+        legs = {rollup.name: [operation("set", key, 1)] for rollup in rollups}
+        ledgers = [rollup for rollup in rollups if "transfer" in self._operations[rollup.name]]
+        if len(ledgers) > 1 and turn == 0:
+            legs[ledgers[-1].name].append(operation("send", ledgers[0].id, LOAD_ASSET, payer.address, 2))
+        elif len(ledgers) > 1:
+            legs[ledgers[0].name].append(operation("burn", LOAD_ASSET, 3))
+            legs[ledgers[-1].name].append(operation("mint", LOAD_ASSET, payer.address, 3))
+        builder = BundleBuilder(self.genesis)
+        must_abort = must_abort and rollups[-1].vm != DATA_VM  # A data leg has no state that a condition could read.
+        for rollup in rollups:
+            if rollup.vm == DATA_VM:
+                builder.add_data(rollup.name, payer, [key.encode()])
+            else:
+                # The last leg fails, so that the earlier ones have effects to undo.
+                conditions = [Equals(key, 7)] if must_abort and rollup is rollups[-1] else []
+                builder.add_leg(rollup.name, payer, legs[rollup.name], conditions)
+        bundle = builder.build(payer, sequence, self._height, channel=channel, valid_until=self._height + VALID_HEIGHTS)
+        item = sign_bundle(bundle, [payer]).item_bytes
+        marker = Marker(to_hex(bundle.id), key, tuple(legs), must_abort)
+        submission = Submission(group, marker, item, lambda _: self._channels.append((payer, channel, sequence + 1)))
+        if encrypt:
+            self._encrypt(submission, bundle, payer)
+        return submission
+
+    def _sign_evm(self, group: str, turn: int, encrypt: bool) -> Submission:
+        """Pay 1 wei to a new address on each rollup. The marker is the account that the payment creates."""
+        rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
+        key, recipient = self._evm_keys.popleft(), secrets.token_bytes(ADDRESS_BYTES)
+        header = None
+        if encrypt:
+            payer, channel, sequence = self._channels.popleft()
+            window = (self._height, self._height + VALID_HEIGHTS)
+            header = BundleHeader(self.genesis.chain_id, payer.address, channel, sequence, *window)
+        signed = self._sign_payments(key, rollups, recipient, 1, must_abort, header)
+        names = tuple(rollup.name for rollup in rollups)
+        marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
+
+        def release(decision: Decision) -> None:
+            if header is not None:
+                self._channels.append((payer, channel, sequence + 1))
+            has_run = header is None or decision.is_committed or decision.reason.startswith("NO:")
+            self._release_key(key, signed if has_run else None)
+
+        submission = Submission(group, marker, signed.item_bytes, release)
+        if header is not None:
+            self._encrypt(submission, header, payer, EVM_GAS * len(signed.transactions))
+        return submission
+
+    def _sign_client(self, group: str, turn: int) -> Submission:
+        """Pay on each anvil rollup as `client_state` describes.
+
+        A `load` account pays for the envelope (A36), because a gateway does not say whether a validator accepted it.
+        """
+        rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
+        if (bit := next(self._marker_bits)) == 0:
+            self.client_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
+        key, recipient = self._evm_keys.popleft(), self.client_recipients[-1]
+        signed = self._sign_payments(key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort)
+        raws = [leg.raw for leg in signed.transactions]
+        transactions = check_client_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
+        assert isinstance(transactions, EvmBundle), transactions
+        payer, channel, sequence = self._channels.popleft()
+        envelope = Bundle(
+            chain_id=self.genesis.chain_id,
+            payer=payer.address,
+            channel=channel,
+            sequence=sequence,
+            valid_from=self._height,
+            valid_until=self._height + VALID_HEIGHTS,
+            decide_within=max(DEFAULT_DECIDE_WITHIN, self.genesis.item_rules.min_decide_within),
+            deps=(),
+            legs=make_client_legs(transactions, payer.address),
+        )
+
+        def release(decision: Decision) -> None:
+            self._channels.append((payer, channel, sequence + 1))
+            self._release_key(key, signed if decision.is_committed else None)  # An abort leaves no block (A38).
+
+        names = tuple(rollup.name for rollup in rollups)
+        marker = Marker(to_hex(envelope.id), make_marker_key(recipient, bit), names, must_abort)
+        return Submission(group, marker, sign_bundle(envelope, [payer]).item_bytes, release)
+
+    def _sign_payments(
+        self,
+        key: bytes,
+        rollups: list[Rollup],
+        recipient: bytes,
+        wei: int,
+        must_abort: bool,
+        encrypted: BundleHeader | None = None,
+    ) -> SignedItem:
+        payments = [(rollup, recipient) for rollup in rollups]
+        if must_abort:
+            payments.append((rollups[-1], MAILBOX_ADDRESS))  # The mailbox rejects payments.
+        legs: list[Transaction] = []
+        for rollup, to in payments:
+            legs.append(
+                Transaction(
+                    chain_id=rollup.chain_id,
+                    sender=get_address(key),
+                    nonce=self._nonces[key, rollup.chain_id] + sum(leg.chain_id == rollup.chain_id for leg in legs),
+                    max_fee_per_gas=BASE_FEE,
+                    gas=EVM_GAS,
+                    to=to,
+                    value=wei,
+                )
+            )
+        if encrypted is not None:
+            legs = [add_plaintext_marker(leg, encrypted) for leg in legs]
+        return bind_and_sign(self.genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)
+
+    def _release_key(self, key: bytes, included: SignedItem | None) -> None:
+        """Make an Ethereum key available again, after the nonces that `included` consumed."""
+        for leg in included.transactions if included else ():
+            self._nonces[key, leg.chain_id] += 1
+        self._evm_keys.append(key)
+
+
+def _split(rollups: list[Rollup]) -> list[list[Rollup]]:
+    return [rollups[start : start + MAX_LEGS] for start in range(0, len(rollups), MAX_LEGS)]
+
+
+def _read_nonce(url: str, address: str) -> int:
+    """Retry for a while, because an executor's client may still be starting."""
+    deadline = time.monotonic() + CLIENT_START_SECONDS
+    while True:
+        try:
+            return int(call(url, "eth_getTransactionCount", address, "pending"), 16)
+        except CallError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(RESEND_SECONDS)
+
+
+def _submit(submission: Submission, validator: str, url: str) -> None:
+    """Ethereum bundles also use this method, because `seq_sendRawBundle` does not tell `accepted` from `held`."""
+    try:
+        response = call(url, "seq_sendTransactions", transactions=[{"item": to_hex(submission.item)}])
+    except CallError:
+        submission.resend_at = 0.0  # Another validator may take it at once.
+        raise
+    if response["results"][0]["status"] == "accepted":
+        submission.accepted_by = validator

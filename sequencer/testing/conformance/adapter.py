@@ -1,0 +1,187 @@
+"""Both sides of the adapter protocol, which carries one JSON object per line (docs/guides/conformance.md)."""
+
+from __future__ import annotations
+
+import json
+import os
+import selectors
+import signal
+import subprocess
+import time
+import traceback
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import TextIO
+
+import psutil
+
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, call_node_handler
+from sequencer.testing.conformance.vectors import Json
+
+MAX_RESPONSE_BYTES = 16 << 20
+STDERR_TAIL_BYTES = 2_000
+MAX_CONSECUTIVE_FAULTS = 3
+EXIT_SECONDS = 1
+"""How long an adapter has to exit once its input or output is closed."""
+
+
+def serve(requests: Iterable[bytes], output: TextIO) -> None:
+    """Answer requests with this node's handlers until they end. Raise `LocalError` if a line is not a request."""
+    for line in requests:
+        try:
+            request = json.loads(line)
+            response, handler, value = {"id": request["id"]}, request["handler"], request["input"]
+        except (ValueError, LookupError, TypeError, RecursionError):
+            raise LocalError('a request must be one line with a JSON object {"id", "handler", "input"}') from None
+        try:
+            response["output"] = call_node_handler(handler, value)
+        except CaseSkipped:
+            response["unsupported"] = True
+        except Exception as error:  # noqa: BLE001
+            response["error"] = "".join(traceback.format_exception_only(error)).strip()
+        print(json.dumps(response), file=output, flush=True)
+
+
+class _ProtocolError(Exception):
+    """The adapter exited or wrote something other than the response."""
+
+
+class Adapter:
+    """Runs a shell command as an `Implementation`. The caller must call `close`.
+
+    After a crash or a malformed response, the case fails and the next one gets a new process. After a timeout or
+    several such faults in a row, all remaining cases fail without being sent.
+    """
+
+    def __init__(self, command: str, timeout_seconds: float) -> None:
+        self._command = command
+        self._timeout_seconds = timeout_seconds
+        self._process: _Process | None = None
+        self._request_id = 0
+        self._faults = 0
+        self._is_supported: dict[str, bool] = {}
+
+    def __call__(self, handler: str, value: Json) -> Json:
+        if self._faults >= MAX_CONSECUTIVE_FAULTS:
+            raise CaseFailed("not run, because the adapter timed out or kept failing")
+        process = self._process = self._process or _Process(self._command)
+        self._request_id += 1
+        request = json.dumps({"id": self._request_id, "handler": handler, "input": value}).encode() + b"\n"
+        try:
+            response = self._parse(process.exchange(request, self._timeout_seconds))
+        except (_ProtocolError, TimeoutError) as error:
+            self._faults += MAX_CONSECUTIVE_FAULTS if isinstance(error, TimeoutError) else 1
+            self.close(wait_seconds=0)
+            tail = process.stderr_tail.decode(errors="replace").strip()
+            raise CaseFailed(f"the adapter {error}" + (f"\nits stderr ends with:\n{tail}" if tail else "")) from None
+        self._faults = 0
+        is_supported = "unsupported" not in response
+        # Otherwise an adapter could pass a handler by skipping the cases that it gets wrong.
+        if self._is_supported.setdefault(handler, is_supported) != is_supported:
+            raise CaseFailed('the adapter answered "unsupported" to some cases of this handler but not to all')
+        if not is_supported:
+            raise CaseSkipped("the handler is not supported")
+        if "error" in response:
+            raise CaseFailed(f"the adapter reported an error: {str(response['error'])[:STDERR_TAIL_BYTES]}")
+        return response["output"]
+
+    def close(self, wait_seconds: float = EXIT_SECONDS) -> None:
+        """Close the adapter's input, wait for it to exit, and kill whatever remains of it."""
+        process, self._process = self._process, None
+        if process is not None:
+            process.stop(wait_seconds)
+
+    def _parse(self, line: bytes) -> dict[str, Json]:
+        with suppress(ValueError, RecursionError):
+            response = json.loads(line.decode())
+            if (
+                isinstance(response, dict)
+                and type(response.get("id")) is int
+                and response["id"] == self._request_id
+                and len(response.keys() & {"output", "unsupported", "error"}) == 1
+                and response.get("unsupported", True) is True
+            ):
+                return response
+        expected = f'a line with "id": {self._request_id} and exactly one of "output", "error" and "unsupported": true'
+        raise _ProtocolError(f"wrote {line[:200].decode(errors='replace')!r} instead of {expected}")
+
+
+class _Process:
+    """A process group whose pipes never block the runner."""
+
+    def __init__(self, command: str) -> None:
+        pipe = subprocess.PIPE
+        self._child = subprocess.Popen(
+            command, shell=True, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
+        )
+        assert self._child.stdin and self._child.stdout and self._child.stderr  # noqa: PT018
+        self._stdin, self._stdout, self._stderr = self._child.stdin, self._child.stdout, self._child.stderr
+        for stream in (self._stdin, self._stdout, self._stderr):
+            os.set_blocking(stream.fileno(), False)
+        self._received = bytearray()
+        self.stderr_tail = b""
+
+    def exchange(self, request: bytes, timeout_seconds: float) -> bytes:
+        """Write a request and return the next line of output. Raise `TimeoutError` or `_ProtocolError`."""
+        deadline, unsent = time.monotonic() + timeout_seconds, memoryview(request)
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._stdin, selectors.EVENT_WRITE)
+            selector.register(self._stdout, selectors.EVENT_READ)
+            selector.register(self._stderr, selectors.EVENT_READ)
+            while b"\n" not in self._received:
+                if len(self._received) > MAX_RESPONSE_BYTES:
+                    raise _ProtocolError(f"wrote more than {MAX_RESPONSE_BYTES} bytes without a newline")
+                if (remaining := deadline - time.monotonic()) <= 0:
+                    action = "read the request" if unsent else "write and flush a line"
+                    raise TimeoutError(f"did not {action} within {timeout_seconds:g} s (see --timeout)")
+                ready = [key.fileobj for key, _ in selector.select(remaining)]
+                if self._stdin in ready:
+                    try:
+                        unsent = unsent[self._stdin.write(unsent) or 0 :]
+                    except BrokenPipeError:  # The end of the output reports the exit.
+                        unsent = unsent[:0]
+                    if not unsent:
+                        selector.unregister(self._stdin)
+                if self._stderr in ready and not self._read_stderr():
+                    selector.unregister(self._stderr)
+                if self._stdout in ready:
+                    if not (data := self._stdout.read(1 << 20)):
+                        raise _ProtocolError(f"{self._describe_exit()} before it answered")
+                    self._received += data
+        line, _, self._received = self._received.partition(b"\n")
+        if unsent:
+            raise _ProtocolError(f"wrote {line[:200].decode(errors='replace')!r} before it had read the request")
+        return bytes(line)
+
+    def stop(self, wait_seconds: float) -> None:
+        """End the process and its descendants, including those that have left its process group."""
+        descendants = []
+        with suppress(psutil.Error):
+            descendants = psutil.Process(self._child.pid).children(recursive=True)
+        self._stdin.close()
+        try:
+            with suppress(subprocess.TimeoutExpired):
+                self._child.wait(wait_seconds)
+        finally:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self._child.pid, signal.SIGKILL)
+            for descendant in descendants:
+                with suppress(psutil.Error):
+                    descendant.kill()
+        self._child.wait()
+        self._read_stderr()
+        self._stdout.close()
+        self._stderr.close()
+
+    def _read_stderr(self) -> bool:
+        data = self._stderr.read(1 << 20) or b""
+        self.stderr_tail = (self.stderr_tail + data)[-STDERR_TAIL_BYTES:]
+        return bool(data)
+
+    def _describe_exit(self) -> str:
+        try:
+            status = self._child.wait(EXIT_SECONDS)
+        except subprocess.TimeoutExpired:
+            return "closed its output"
+        return f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"

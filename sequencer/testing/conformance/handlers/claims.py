@@ -1,0 +1,54 @@
+"""The handlers for the claims, sum trees and solvency proofs of specs/solvency.md."""
+
+from __future__ import annotations
+
+from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.claims import assign_claims
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.light import verify_solvency
+from sequencer.protocol.results.claims import AssetClaims, Claim, compute_claims_root
+from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.protocol.state.sum_tree import SumTree
+from sequencer.testing.conformance.vectors import Json, from_hex
+from sequencer.vm.evm.execution import run_to_end
+
+
+def _assign(given: Json) -> Json:
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    states = {rollup.id: StateTree() for rollup in genesis.rollups}
+    for namespace, state in given["states"].items():
+        entries = ((key, from_hex(text) if text.startswith("0x") else int(text)) for key, text in state.items())
+        states[int(namespace)] = build_tree(entries)
+    deliveries = [decode(from_hex(message), CrossRollupMessage, "deliveries") for message in given["deliveries"]]
+    assets, insolvency = run_to_end(assign_claims(genesis, states, deliveries))
+    claims = {each.asset: _list_claims(each) for each in assets}
+    return {"solvent": insolvency is None, "claims": claims, "claims_root": to_hex(compute_claims_root(assets))}
+
+
+def _list_claims(assigned: AssetClaims) -> list[str]:
+    tree = SumTree(assigned.leaves, assigned.subtree_roots)
+    return [to_hex(encode(tree.prove(index).claim)) for index in range(len(tree))]
+
+
+def _build_tree(given: Json) -> Json:
+    tree = SumTree.from_claims(decode(from_hex(claim), Claim, "claims") for claim in given["claims"])
+    proofs = [to_hex(encode(tree.prove(index))) for index in range(len(tree))]
+    return {"root": to_hex(tree.root.digest), "total": str(tree.root.total), "proofs": proofs}
+
+
+def _verify(given: Json) -> Json:
+    try:
+        proven = verify_solvency(
+            from_hex(given["file"]), Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519
+        )
+    except VerificationError:
+        return {"valid": False}
+    balances = [{"rollup": rollup, "amount": str(claim.amount)} for rollup, claim in proven.balances]
+    return {"valid": True, "asset": proven.asset, "account": to_hex(proven.account), "balances": balances}
+
+
+HANDLERS = {"claims": _assign, "sum_tree": _build_tree, "solvency_proof": _verify}

@@ -1,0 +1,53 @@
+"""The handlers for the epoch changes and base headers of specs/epochs.md, and for specs/light-client.md."""
+
+from __future__ import annotations
+
+from sequencer.api.encoding import to_hex
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
+from sequencer.protocol.light import LightClient, TrustedEpoch, TrustExpiredError, verify_receipt, verify_trusted
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.testing.conformance.vectors import Json, from_hex
+
+
+def _follow(given: Json) -> Json:
+    follower = CommitteeFollower(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519)
+    try:
+        for change in given["changes"]:
+            follower.apply(decode(from_hex(change), EpochChange, "changes"))
+    except (DecodeError, PeerError):
+        return {"valid": False}
+    committee = follower.committee
+    return {
+        "valid": True,
+        "epoch": committee.epoch,
+        "validators_hash": to_hex(committee.digest),
+        "seed": to_hex(committee.seed),
+    }
+
+
+def _verify_with_light_client(given: Json) -> Json:
+    trust = given["trust"] and TrustedEpoch(given["trust"]["epoch"], from_hex(given["trust"]["digest"]))
+    light, now_ms = (
+        LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519, trust),
+        int(given["now_ms"]),
+    )
+    try:
+        for change in given["changes"]:
+            light.apply(decode(from_hex(change), EpochChange, "changes"), now_ms)
+        receipt = verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
+    except (DecodeError, VerificationError, TrustExpiredError):
+        return {"valid": False}
+    return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
+
+
+def _make_base(given: Json) -> Json:
+    base = decode(from_hex(given["closing"]), BlockHeader, "closing").get_base(given["lanes"])
+    return {"header": to_hex(encode(base)), "digest": to_hex(base.digest)}
+
+
+HANDLERS = {"epoch_change": _follow, "light_client": _verify_with_light_client, "base_header": _make_base}

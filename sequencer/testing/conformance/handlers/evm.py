@@ -1,0 +1,59 @@
+"""The handler `evm_transfers`, which runs Ethereum transactions on the execution engine (A31-A34)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.testing.conformance.handlers.execution import finish_block
+from sequencer.testing.conformance.vectors import Json, from_hex
+
+
+def _run_blocks(given: Json) -> Json:
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    engine, reports = ExecutionEngine(genesis), []
+    for height, block in enumerate(given["blocks"], 1):
+        parent = engine.header
+        header = replace(
+            parent,
+            view=height,
+            height=height,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=int(block["time_ms"]),
+        )
+        items = map(from_hex, block["items"])
+        engine.begin(header, [(item, check_item(item, genesis.item_rules, verify_ed25519)) for item in items])
+        executed, system = finish_block(engine, block.get("shares", ()), 1), engine.get_state(SYSTEM_NAMESPACE)
+        reports.append(
+            {
+                "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
+                "system": {key: str(system.get(key) or 0) for key in ("gas/debt", "gas/time", "state_bytes")},
+                "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
+            }
+        )
+    return {"blocks": reports}
+
+
+def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
+    state = engine.get_state(block.rollup)
+    addresses = [from_hex("0x" + key[2:]) for key, _ in state.get_entries() if key.startswith("a/")]
+    return {
+        "rollup": block.rollup,
+        "number": block.header.number,
+        "receipts": [{"status": int(each.is_success), "gas_used": each.gas_used} for each in block.transactions],
+        "accounts": {to_hex(each): [str(number) for number in read_account(state, each)[:2]] for each in addresses},
+        "header_state_root": to_hex(block.header.state_root),
+        "receipt_root": to_hex(engine.get_committed_entry(block.rollup).receipt_root),
+    }
+
+
+HANDLERS: dict[str, Callable[[Json], Json]] = {"evm_transfers": _run_blocks}

@@ -1,0 +1,202 @@
+"""The handlers `execution_*`, which run a genesis and a list of blocks on the execution engine."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.block import compute_flags
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, RollupId
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.testing.conformance.vectors import Json
+
+BLOCK_INTERVAL_MS = 1_000
+WORK_PER_STEP = 4
+"""A small budget, so that the vectors also cover blocks that are executed in several steps."""
+
+
+class _LacksSharesError(Exception):
+    """The block's decryption shares do not suffice."""
+
+
+def finish_block(engine: ExecutionEngine, shares: Sequence[str], work_per_step: int) -> ExecutedBlock:
+    """Execute the block that has begun, given the `shares` of a case."""
+    while not engine.step(work_per_step):
+        if (pending := engine.decryption_round) is not None and not pending.is_complete:
+            for each in shares:
+                pending.add(decode(read_hex(each, "shares"), ValidatorShares, "shares"))
+            if not pending.is_complete:
+                raise _LacksSharesError
+    return engine.finish()
+
+
+class _Chain:
+    """An engine, and the bundles that it has been given."""
+
+    def __init__(self, given: Json) -> None:
+        self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
+        self.executes = frozenset([given["executes"]] if "executes" in given else [])
+        self.engine = ExecutionEngine(self.genesis, self.executes)
+        self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.genesis.rollups}
+        self.bundles: dict[Digest, Bundle] = {}
+
+    def restart(self) -> None:
+        self.engine = ExecutionEngine.restore(
+            self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes
+        )
+
+    def execute(self, items: list[bytes], shares: Sequence[str] = ()) -> ExecutedBlock:
+        latest, height = self.engine.header, self.engine.height + 1
+        epoch = latest.epoch + latest.is_closing
+        parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
+        closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
+        header = replace(
+            parent,
+            view=height,
+            height=height,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms),
+        )
+        checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
+        bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
+        self.engine.begin(header, checked)
+        executed = finish_block(self.engine, shares, WORK_PER_STEP)
+        bundles += [decode(item, SignedBundle, "plaintext").bundle for item in executed.plaintexts]
+        self.bundles |= {bundle.id: bundle for bundle in bundles if not bundle.is_encrypted}
+        return executed
+
+    def render_states(self) -> dict[str, Json]:
+        namespaces = [SYSTEM_NAMESPACE, *self.genesis.item_rules.embedded_rollups]
+        return {self.names[each]: _render_state(self.engine.get_state(each)) for each in namespaces}
+
+    def render_roots(self) -> dict[str, Json]:
+        return {name: _render_roots(self.engine.get_committed_entry(each)) for each, name in self.names.items()}
+
+    def render_commitment(self) -> Json:
+        fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"
+        return {field: to_hex(getattr(self.engine.commitment, field)) for field in fields.split()}
+
+
+def run_genesis(given: Json) -> Json:
+    """Return the system state, the roots and the commitment of height 0."""
+    try:
+        chain = _Chain(given)
+    except (DecodeError, LocalError):
+        return {"valid": False}
+    system = chain.render_states()[SYSTEM_NAME]
+    return {"valid": True, "system": system, "roots": chain.render_roots(), "commitment": chain.render_commitment()}
+
+
+def run_blocks(given: Json) -> Json:
+    """Execute the blocks and report on the listed ones."""
+    chain, reports = _Chain(given), []
+    for block in given["blocks"]:
+        reports.append(_run_until(chain, block))
+        for rollup in chain.executes:
+            reports[-1]["executor"] = _render_executor(chain.engine, rollup)
+    return {"blocks": reports}
+
+
+def _run_until(chain: _Chain, block: Json) -> Json:
+    states, roots = chain.render_states(), chain.render_roots()
+    executed = [chain.execute([]) for _ in range(chain.engine.height + 1, block["height"])]
+    if block.get("restart"):
+        chain.restart()
+    items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
+    try:
+        executed.append(chain.execute(items, block.get("shares", ())))
+    except _LacksSharesError:
+        return {"height": block["height"], "waiting": True}
+    decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
+    committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
+    legs = sorted((leg for bundle in committed if bundle for leg in bundle.legs), key=lambda leg: leg.rollup)
+    return {
+        "height": chain.engine.height,
+        "results": [_render_outcome(result) for result in executed[-1].results],
+        "decisions": [{"height": height, **_render_outcome(decision)} for height, decision in decisions],
+        "pending": [{"id": to_hex(record.id), "deadline": record.leaf_deadline} for record in chain.engine.pending],
+        "published": [
+            {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
+            for leg in legs
+            for entry in leg.entries
+        ],
+        "changes": _find_changes(states, chain.render_states()),
+        "resolved_heights": [entry.resolved_height for entry in executed[-1].exec_entries],
+        "roots": _find_changes(roots, chain.render_roots()),
+        "commitment": chain.render_commitment(),
+    }
+
+
+def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
+    return {
+        name: {key: new.get(key) for key in before[name] | new if before[name].get(key) != new.get(key)}
+        for name, new in after.items()
+        if new != before[name]
+    }
+
+
+def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
+    disputes: list[Json] = []
+    for certificate in (dispute.certificate for dispute in engine.disputes):
+        attested = certificate.attestation
+        if isinstance(attested, VerdictAttestation):
+            disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
+        else:
+            disputes.append({"height": attested.height, "signers": list(certificate.signers)})
+    own = engine.get_local_entry(rollup)
+    return {
+        "frozen": engine.is_frozen(rollup),
+        "state": _render_state(engine.get_state(rollup)) if rollup in engine.local_rollups else None,
+        "entry": None if own is None else {"resolved_height": own.resolved_height, **_render_roots(own)},
+        "disputes": disputes,
+    }
+
+
+def _render_outcome(result: ItemResult | Decision) -> Json:
+    return {"id": to_hex(result.item_id), "status": result.status.name, "reason": result.reason, "fee": str(result.fee)}
+
+
+def _render_roots(entry: ExecutionEntry) -> Json:
+    return {field: to_hex(getattr(entry, field)) for field in ("state_root", "receipt_root", "outbox_root")}
+
+
+def _render_state(state: StateTree) -> Json:
+    return {key: state_value_to_json(value) for key, value in state.get_entries()}
+
+
+_SUBJECTS = (
+    "admission",
+    "blocking",
+    "certificates",
+    "claims",
+    "conditions",
+    "embedded",
+    "encrypted",
+    "epochs",
+    "executor",
+    "external",
+    "failure_order",
+    "fees",
+    "inbox",
+    "limits",
+    "messages",
+    "operations",
+    "staking",
+    "timeouts",
+)
+HANDLERS = {f"execution_{subject}": run_blocks for subject in _SUBJECTS} | {"execution_genesis": run_genesis}

@@ -1,0 +1,283 @@
+"""The handlers for the encodings, signatures, trees and proofs of specs/objects.md, messages.md and evm.md."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from sequencer.api.encoding import state_value_to_json, to_hex
+from sequencer.protocol import light
+from sequencer.protocol.chain.batch import BatchHeader, compute_payload_hash, decode_payload
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
+from sequencer.protocol.ethereum.binding import compute_binding
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.host.peer_messages import Channel, decode_message
+from sequencer.protocol.items.attestation import Attestation
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
+from sequencer.protocol.items.inbox import Segment, cut_segments
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
+from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf
+from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection
+from sequencer.protocol.light.data import verify_data
+from sequencer.protocol.results.data_proof import DataProof
+from sequencer.protocol.results.proofs import ListProof
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.protocol.state.tree_proof import TreeProof, prove
+from sequencer.testing.conformance.vectors import Json, from_hex
+
+
+def _read(given: Json, field: str, schema: object) -> Any:
+    return decode(from_hex(given[field]), schema, field)
+
+
+def _read_genesis(given: Json) -> Genesis:
+    return Genesis.from_bytes(from_hex(given["genesis"]))
+
+
+def _report_validity(describe: Callable[[Json], Json], given: Json) -> Json:
+    try:
+        return {"valid": True, **describe(given)}
+    except (DecodeError, PeerError, VerificationError):
+        return {"valid": False}
+
+
+def _sign_bundle(given: Json) -> Json:
+    bundle: Bundle = _read(given, "bundle", Bundle)
+    signers = {signer.public_key: signer for signer in map(Ed25519Signer, map(from_hex, given["seeds"]))}
+    signed = SignedBundle(bundle, tuple(signers[key].sign(bundle.signing_bytes) for key in bundle.signers))
+    return {
+        "leg_digests": [to_hex(leg.digest) for leg in bundle.legs],
+        "bundle_id": to_hex(bundle.id),
+        "signers": [to_hex(key) for key in bundle.signers],
+        "signing_bytes": to_hex(bundle.signing_bytes),
+        "item": to_hex(signed.item_bytes),
+    }
+
+
+def _compute_binding(given: Json) -> Json:
+    conditions = [
+        EvmCondition(
+            each["chain_id"],
+            EvmConditionKind(each["kind"]),
+            *(from_hex(each[key]) for key in ("value", "address", "slot")),
+        )
+        for each in given["conditions"]
+    ]
+    legs = [
+        Transaction(
+            chain_id=leg["chain_id"],
+            sender=from_hex(leg["from"]),
+            nonce=int(leg["nonce"]),
+            gas=int(leg["gas"]),
+            to=from_hex(leg["to"]),
+            value=int(leg["value"]),
+            data=from_hex(leg["data"]),
+        )
+        for leg in given["legs"]
+    ]
+    binding = compute_binding(from_hex(given["chain_id"]), int(given["valid_until"]), hash_conditions(conditions), legs)
+    return {"binding": to_hex(binding)}
+
+
+def _sign_digest(given: Json) -> Json:
+    fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), from_hex(given["digest"]))
+    message = compute_signing_bytes(from_hex(given["chain_id"]), *fields)
+    signature = Ed25519Signer(from_hex(given["seed"])).sign(message)
+    return {"signing_bytes": to_hex(message), "signature": to_hex(signature)}
+
+
+def _verify_signature(given: Json) -> Json:
+    return {"valid": verify_ed25519(*(from_hex(given[key]) for key in ("public_key", "message", "signature")))}
+
+
+def _verify_certificate(schema: object, given: Json) -> Json:
+    genesis, certificate = _read_genesis(given), _read(given, "certificate", schema)
+    certificate.verify(genesis.chain_id, genesis.committee, verify_ed25519)
+    return {"signers": list(certificate.signers)}
+
+
+def _build_list(given: Json) -> Json:
+    elements = tuple(map(from_hex, given["elements"]))
+    paths = [to_hex(encode(MerklePath.build(elements, index))) for index in range(len(elements))]
+    return {"root": to_hex(compute_root(elements)), "paths": paths}
+
+
+def _follow_path(given: Json) -> Json:
+    root = _read(given, "path", MerklePath).compute_root(from_hex(given["element"]))
+    return {"valid": False} if root is None else {"root": to_hex(root)}
+
+
+def _build_tree(given: Json) -> Json:
+    tree = build_tree(
+        (key, from_hex(text) if text.startswith("0x") else int(text)) for key, text in given["state"].items()
+    )
+    return {"root": to_hex(tree.root), "proof": to_hex(encode(prove(tree, given["key"])))}
+
+
+def _follow_tree_proof(given: Json) -> Json:
+    proof: TreeProof = _read(given, "proof", TreeProof)
+    return {
+        "root": to_hex(proof.compute_root(given["key"])),
+        "value": state_value_to_json(proof.get_value(given["key"])),
+    }
+
+
+def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json:
+    match proven := verify(from_hex(given["file"]), _read_genesis(given), verify_ed25519):
+        case light.VerifiedCertificate():
+            return {"attestation_digest": to_hex(proven.attestation.digest), "executors": list(proven.executors)}
+        case light.EvidenceSummary():
+            return {"evidence_id": to_hex(proven.evidence_id), "rule": proven.rule, "signer": proven.signer}
+        case light.VerifiedInclusion():
+            facts = _describe_position(proven.item_id, proven)
+        case light.VerifiedReceipt():
+            facts = _describe_position(proven.bundle_id, proven)
+            facts |= {
+                "status": proven.status.name,
+                "reason": proven.reason,
+                "decided_height": str(proven.decided_height),
+            }
+        case light.VerifiedList():
+            facts = {"namespace": proven.namespace, "leaves": [to_hex(leaf) for leaf in proven.leaves]}
+        case light.VerifiedAbsence():
+            facts = {"namespaces": list(proven.namespaces)}
+        case light.VerifiedState():
+            facts = {"namespace": proven.namespace, "key": proven.key, "value": state_value_to_json(proven.value)}
+            facts["resolved_height"] = str(proven.resolved_height)
+        case light.VerifiedMessage():
+            facts = {"message_id": to_hex(proven.message.id)}
+    return {"height": str(proven.height), **facts}
+
+
+def _describe_position(item_id: bytes, proven: light.VerifiedInclusion | light.VerifiedReceipt) -> Json:
+    legs = [
+        {"rollup": rollup, "digest": to_hex(digest), "index": index}
+        for rollup, digest, index in zip(proven.rollups, proven.leg_digests, proven.leg_positions, strict=True)
+    ]
+    return {"item_id": to_hex(item_id), "index": proven.index, "legs": legs}
+
+
+def _verify_data(given: Json) -> Json:
+    publications = verify_data(
+        _read(given, "proof", DataProof), given["rollup"], _read(given, "commitment", Commitment)
+    )
+    published = [
+        {"bundle_id": to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(to_hex, each.entries)]}
+        for each in publications
+    ]
+    return {"published": published}
+
+
+def _decode_object(given: Json) -> Json:
+    value = _read(given, "bytes", _TYPES[given["type"]])
+    return {"digest": to_hex(value.digest)} if hasattr(value, "digest") else {}
+
+
+def _read_payload(given: Json) -> Json:
+    payload = from_hex(given["payload"])
+    return {"payload_hash": to_hex(compute_payload_hash(payload)), "items": [*map(to_hex, decode_payload(payload))]}
+
+
+def _describe_genesis(given: Json) -> Json:
+    genesis = _read_genesis(given)
+    return {
+        "chain_id": to_hex(genesis.chain_id),
+        "validators_hash": to_hex(genesis.committee.digest),
+        "block_digest": to_hex(genesis.header.digest),
+        "min_decide_within": genesis.item_rules.min_decide_within,
+    }
+
+
+def _decode_message(given: Json) -> Json:
+    return {"message": type(decode_message(from_hex(given["bytes"]), Channel(given["channel"]))).__name__}
+
+
+def _check_item(given: Json) -> Json:
+    item = from_hex(given["item"])
+    checked = check_item(item, _read_genesis(given).item_rules, verify_ed25519)
+    return {
+        "reason": checked.reason.value if isinstance(checked, Rejection) else None,
+        "kind": int(get_item_kind(checked)),
+        "item_id": to_hex(compute_item_id(item, checked)),
+        "legs": [{"rollup": rollup, "digest": to_hex(digest)} for rollup, digest in _list_legs(checked)],
+    }
+
+
+def _cut_segments(given: Json) -> Json:
+    runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
+    entries = tuple(entry for run in runs for entry in run)
+    block = Segment(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
+    chain_id, epoch = from_hex(given["chain_id"]), int(given["epoch"])
+    return {
+        "segments": [
+            {
+                "count": len(segment.entries),
+                "inbox_hash": to_hex(segment.inbox_hash),
+                "signing_bytes": to_hex(segment.compute_signing_bytes(chain_id, epoch)),
+            }
+            for segment in cut_segments(block)
+        ]
+    }
+
+
+def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
+    match checked:
+        case SignedBundle(bundle) if not bundle.is_system:
+            return [(leg.rollup, leg.digest) for leg in bundle.legs]
+        case EvmBundle(transactions, rollups):
+            return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
+        case MessageDelivery():
+            return [(rollup, decode_leg_leaf(leaf).leg_digest) for rollup, leaf in checked.leg_leaves]
+        case _:
+            return []
+
+
+_TYPES: dict[str, object] = {
+    "Attestation": Attestation,
+    **{cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)},
+}
+_VERIFIERS: dict[str, Callable[[Json], Json]] = {
+    "vote_certificate": partial(_verify_certificate, Certificate),
+    "commitment_certificate": partial(_verify_certificate, CommitmentCertificate),
+    "merkle_path": _follow_path,
+    "tree_proof": _follow_tree_proof,
+    "receipt_proof": partial(_verify_file, light.verify_receipt),
+    "inclusion_proof": partial(_verify_file, light.verify_inclusion),
+    "list_proof": partial(_verify_file, light.verify_list),
+    "absence_proof": partial(_verify_file, light.verify_absence),
+    "state_proof": partial(_verify_file, light.verify_state_proof),
+    "message_proof": partial(_verify_file, light.verify_message),
+    "executor_certificate": partial(_verify_file, light.verify_certificate),
+    "evidence": partial(_verify_file, light.verify_evidence),
+    "data_proof": _verify_data,
+    "node_object_decoding": _decode_object,
+    "object_decoding": _decode_object,
+    "genesis": _describe_genesis,
+    "peer_message": _decode_message,
+}
+"""The handlers that raise an error for invalid input."""
+
+HANDLERS: dict[str, Callable[[Json], Json]] = {
+    "bundle_signing": _sign_bundle,
+    "evm_binding": _compute_binding,
+    "protocol_signing": _sign_digest,
+    "signature_verification": _verify_signature,
+    "item_check": _check_item,
+    "evm_item_check": _check_item,
+    "inbox_segments": _cut_segments,
+    "batch_payload": _read_payload,
+    "merkle_list": _build_list,
+    "state_tree": _build_tree,
+    **{name: partial(_report_validity, describe) for name, describe in _VERIFIERS.items()},
+}

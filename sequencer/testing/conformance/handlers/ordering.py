@@ -1,0 +1,139 @@
+"""The node's thresholds, leaders, batch order, throttling, checkpoints and commitment certifier (ordering.md)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.api.encoding import to_hex
+from sequencer.ordering.lanes.spam import THROTTLED_ADVANCE, SpamWindow
+from sequencer.ordering.total_order import compute_batch_order
+from sequencer.protocol.chain.batch import Batch, BatchHeader
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate, CommitmentVote, is_checkpoint_block
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import BanPeer, Broadcast, PersistVote
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.parameters import MAX_LANE_ADVANCE
+from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.pipeline import classify_items
+from sequencer.testing.conformance.handlers.validator_steps import read_message
+from sequencer.testing.conformance.vectors import Json, from_hex
+
+
+def _read_committee(given: Json) -> Committee:
+    return Committee(0, tuple(Validator("", b"", power) for power in given["powers"]), from_hex(given.get("seed", "")))
+
+
+def _read_header(given: Json, name: str) -> BlockHeader:
+    return decode(from_hex(given[name]), BlockHeader, name)
+
+
+def _run_thresholds(given: Json) -> Json:
+    committee, signers = _read_committee(given), given["signers"]
+    return {"is_quorum": committee.is_quorum(signers), "is_weak_quorum": committee.is_weak_quorum(signers)}
+
+
+def _run_leaders(given: Json) -> Json:
+    committee = _read_committee(given)
+    leaders = [committee.get_leader(int(view)) for view in given["views"]]
+    return {"leaders": leaders, "faulty_run": committee.max_faulty_leader_run}
+
+
+def _run_order(given: Json) -> Json:
+    header, parent = _read_header(given, "header"), _read_header(given, "parent")
+    lanes = [
+        [
+            Batch(BatchHeader(0, lane, position, ZERO_DIGEST, ZERO_DIGEST, 0, 0), bytes(64), b"")
+            for position in range(before.position + 1, tip.position + 1)
+        ]
+        for lane, (before, tip) in enumerate(zip(parent.cut, header.cut, strict=True))
+    ]
+    batches = compute_batch_order(from_hex(given["seed"]), header, lanes)
+    return {"batches": [[batch.header.lane, batch.header.position] for batch in batches]}
+
+
+def _run_checkpoint(given: Json) -> Json:
+    parent, header = _read_header(given, "parent"), _read_header(given, "header")
+    return {
+        "is_checkpoint": is_checkpoint_block(parent, header, given["has_outcomes"], given["commitment_interval_ms"])
+    }
+
+
+def _run_throttling(given: Json) -> Json:
+    start = given.get("epoch_start", 0)
+    window = SpamWindow(start, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"], start)
+    for height in range(start + 1, given["parent_height"] + 1):
+        items = [each for each in given["items"] if each["height"] == height for _ in range(each["count"])]
+        window.on_executed(classify_items([(each["lane"], 1) for each in items], _make_executed(height, items)))
+    limits = window.get_limits(given["parent_height"]).proposing
+    return {"throttled": [lane for lane, limit in enumerate(limits) if limit == THROTTLED_ADVANCE]}
+
+
+def _make_executed(height: int, items: Json) -> ExecutedBlock:
+    """Return a block with the given kinds and results of items. Throttling reads nothing else."""
+    zero = ZERO_DIGEST
+    results = tuple(
+        ItemResult(index, zero, Status.INADMISSIBLE if each["rejection"] else Status.COMMIT, each["rejection"] or "", 0)
+        for index, each in enumerate(items)
+    )
+    envelopes = NamespaceList(0, tuple(encode((each["kind"], zero)) for each in items))
+    commitment = Commitment(zero, 0, height, zero, 0, zero, zero, zero, zero, zero, zero)
+    return ExecutedBlock(
+        BlockHeader(0, height, height, 0, zero, 0, 0, ()), commitment, False, results, (), (envelopes,), ()
+    )
+
+
+def _run_commitment_steps(given: Json) -> Json:
+    genesis, signer = Genesis.from_bytes(from_hex(given["genesis"])), Ed25519Signer(from_hex(given["secret_key"]))
+    certifier = CommitmentCertifier(
+        genesis.chain_id, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
+    )
+    logged, results = set(), []
+    for step in given["steps"]:
+        votes, banned = [], []
+        try:
+            _perform_commitment_step(certifier, genesis, step)
+        except PeerError:
+            banned.append(step["from"])
+        for effect in certifier.output.effects.drain():
+            match effect:
+                case PersistVote(record):
+                    logged.add(record)
+                case Broadcast(CommitmentVote() as vote):
+                    is_logged = VoteRecord(RecordKind.COMMITMENT, vote.epoch, vote.height, vote.digest) in logged
+                    votes.append({"height": vote.height, "signature": to_hex(vote.signature), "is_logged": is_logged})
+                case BanPeer(peer):
+                    banned.append(peer)
+        state = {"certified_height": certifier.certified_height, "is_halted": certifier.is_halted}
+        results.append({"votes": votes, **state, "alarm": certifier.alarm is not None, "banned": banned})
+    return results
+
+
+def _perform_commitment_step(certifier: CommitmentCertifier, genesis: Genesis, step: Json) -> None:
+    if "executed" in step:
+        commitment = decode(from_hex(step["executed"]), Commitment, "executed")
+        header = replace(genesis.header, height=commitment.height)
+        certifier.on_executed(ExecutedBlock(header, commitment, step["is_checkpoint"], (), (), (), ()))
+        return
+    match read_message(from_hex(step["message"])):
+        case CommitmentVote() as vote:
+            certifier.on_vote(step["from"], vote)
+        case CommitmentCertificate() as certificate:
+            certifier.on_certificate(certificate)
+
+
+HANDLERS = {
+    "batch_order": _run_order,
+    "checkpoint": _run_checkpoint,
+    "commitment_steps": _run_commitment_steps,
+    "lane_throttling": _run_throttling,
+    "leader_schedule": _run_leaders,
+    "thresholds": _run_thresholds,
+}

@@ -1,0 +1,307 @@
+"""Run the step vectors of ordering.md against a real `Replica`, with the simulator's disk and a manual clock."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import replace
+
+from sequencer.api.encoding import to_hex
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import Proposal
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
+from sequencer.protocol.codec import decode
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.host import peer_messages as messages
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.item import check_items
+from sequencer.protocol.primitives import Digest, Instant
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from sequencer.testing.conformance.vectors import Json, from_hex
+from sequencer.testing.simulation.runtime.store import SimulatedStore
+
+CLOCK_ORIGIN_MS = 10**9
+"""A real monotonic clock does not start at 0."""
+MAX_TIMERS_PER_STEP = 10_000
+CERTIFICATE_NAMES = {
+    VoteKind.NOTARIZE: "notarization",
+    VoteKind.NULLIFY: "nullification",
+    VoteKind.FINALIZE: "finalization",
+}
+
+
+class _Driver:
+    """Performs the replica's effects at once and in order (G5)."""
+
+    def __init__(self, given: Json) -> None:
+        self._genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+        signer = Ed25519Signer(from_hex(given["secret_key"]))
+        self._config = ReplicaConfig(self._genesis, (PrivateKeys(signer),), verify_ed25519)
+        self._peers = sorted(set(range(self._genesis.committee.size)) - {given["validator"], *given.get("offline", ())})
+        self._store = SimulatedStore()
+        for each in given.get("vote_log", ()):
+            record = VoteRecord(RecordKind(each["kind"]), each["epoch"], int(each["number"]), from_hex(each["digest"]))
+            self._store.append_vote(out.PersistVote(record))
+        for each in given.get("batches", ()):
+            self._store.append(decode(from_hex(each), Batch, "batches"))
+        self._store.sync()
+        self._report = _Report(self._store, given["observe"], self._genesis.committee.size)
+        self._alarm: str | None = None
+        self._time_ms = self._wall_offset_ms = self._requests = 0
+
+    @property
+    def _now(self) -> Instant:
+        return Instant(CLOCK_ORIGIN_MS + self._time_ms, self._genesis.time_ms + self._time_ms + self._wall_offset_ms)
+
+    def step(self, step: Json) -> Json:
+        """Perform a step and return its result."""
+        if "wall_offset" in step:
+            self._wall_offset_ms = step["wall_offset"]
+        elif "message" in step:
+            self._handle(events.MessageReceived(step["from"], read_message(from_hex(step["message"]))))
+        elif "connect" in step:
+            self._handle(events.PeerDisconnected(step["connect"]))
+            self._handle(events.PeerConnected(step["connect"]))
+        elif "submit" in step:
+            self._requests += 1
+            self._handle(events.ItemsSubmitted(self._requests, tuple(map(from_hex, step["submit"]))))
+        elif "restart" in step:
+            self._boot()
+        self._advance(step.get("time", self._time_ms))
+        return self._report.collect(self._replica)
+
+    def _boot(self) -> None:
+        genesis = self._genesis
+        self._replica = Replica(self._config, replace(self._store.load(), alarm=self._alarm))
+        self._perform(self._replica.start(self._now))
+        have = messages.Have((), (0,) * genesis.committee.size, ())
+        hello = messages.Hello(
+            messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have
+        )
+        for peer in self._peers:
+            self._handle(events.PeerConnected(peer))
+            self._handle(events.MessageReceived(peer, hello))
+        self._report.sent = [each for each in self._report.sent if each["type"] != "hello"]
+
+    def _advance(self, time_ms: int) -> None:
+        for _ in range(MAX_TIMERS_PER_STEP):
+            timer_ms = self._replica.get_timer()
+            if timer_ms is None or timer_ms > CLOCK_ORIGIN_MS + time_ms:
+                self._time_ms = time_ms
+                return
+            self._time_ms = max(self._time_ms, timer_ms - CLOCK_ORIGIN_MS)
+            self._handle(events.TimerFired())
+        raise InvariantViolation(f"the replica's timer is still due after firing {MAX_TIMERS_PER_STEP} times")
+
+    def _handle(self, event: events.Event) -> None:
+        self._perform(self._replica.handle(event, self._now))
+
+    def _perform(self, effects: Iterable[out.Effect]) -> None:
+        pending = deque(effects)
+        while pending:
+            response = self._perform_one(pending.popleft())
+            self._store.sync()
+            if response is not None:
+                pending.extend(self._replica.handle(response, self._now))
+
+    def _perform_one(self, effect: out.Effect) -> events.Event | None:
+        match effect:
+            case out.Send(peer, message):
+                self._report.on_sent(peer, message)
+            case out.Broadcast(message):
+                self._report.on_sent("all", message)
+            case out.BanPeer(peer):
+                self._report.banned.add(peer)
+            case out.RaiseAlarm(reason):
+                self._alarm = reason
+            case out.PersistVote():
+                self._store.append_vote(effect)
+            case out.PersistBatch(record) | out.PersistBlock(record):
+                self._store.append(record)
+            case out.CheckItems(request, items):
+                return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
+            case out.Continue():
+                return events.Continued()
+        return None
+
+
+class _Report:
+    """Builds the result of each step from the messages sent and the contents of the disk."""
+
+    def __init__(self, store: SimulatedStore, observed: list[str], lanes: int) -> None:
+        self._durable, self._observed = store.durable, observed
+        self.sent: list[Json] = []
+        self.banned: set[int] = set()
+        self._seen: set[object] = set()
+        self._positions = (0,) * lanes
+        self._blocks, self._batches = 0, len(store.durable.batches)
+
+    def collect(self, replica: Replica) -> Json:
+        """Return what has happened since the previous call."""
+        status = replica.get_statistics()
+        blocks, batches = list(self._durable.blocks.values()), list(self._durable.batches.values())
+        for each in self.sent:
+            if "durable" in each:
+                names = each["durable"]
+                each["durable"] = [n for n in names if n.isalpha() or int(n.split()[1]) > status.finalized_view]
+        self.sent.sort(
+            key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
+        )
+        optional = {
+            "banned": sorted(self.banned),
+            "alarm": status.alarm is not None,
+            "observer": status.observer_reason is not None,
+            "delivered": [
+                {
+                    "height": b.header.height,
+                    "digest": to_hex(b.header.digest),
+                    "batches": [*map(_name_batch, b.batches)],
+                }
+                for b in blocks[self._blocks :]
+            ],
+            "stored": "lanes" in self._observed and sorted(map(_name_batch, batches[self._batches :])),
+            "sent": self.sent,
+        }
+        self.sent, self.banned, self._blocks, self._batches = [], set(), len(blocks), len(batches)
+        result = {"view": status.view, "finalized_view": status.finalized_view}
+        return result | {name: value for name, value in optional.items() if value}
+
+    def on_sent(self, to: int | str, message: messages.PeerMessage) -> None:
+        """Record a message together with the data that is durable at this moment."""
+        areas = {
+            "consensus": self._describe_consensus,
+            "lanes": self._describe_lanes,
+            "commitments": self._describe_commitment,
+        }
+        self.sent += filter(None, (areas[area](to, message) for area in self._observed))
+
+    def _describe_consensus(self, to: int | str, message: messages.PeerMessage) -> Json:
+        match message:
+            case Proposal(header=header):
+                durable = self._list_durable(RecordKind.PROPOSAL, header.view, header.digest)
+                return {
+                    "type": "proposal",
+                    "to": to,
+                    "view": header.view,
+                    "header": {
+                        "height": header.height,
+                        "parent_view": header.parent_view,
+                        "time_ms": str(header.time_ms),
+                        "positions": [tip.position for tip in header.cut],
+                        "digest": to_hex(header.digest),
+                    },
+                    "justification": [*map(_name_certificate, message.justification)],
+                    "signature": to_hex(message.signature),
+                } | ({"durable": durable} if to == "all" else {})
+            case Vote(kind=kind, view=view, digest=digest, entry_certificate=entry):
+                vote: Json = {"type": kind.name.lower(), "to": to, "view": view, "signature": to_hex(message.signature)}
+                if kind is VoteKind.NULLIFY:
+                    vote["entry_certificate"] = None if entry is None else _name_certificate(entry)
+                else:
+                    vote["digest"] = to_hex(digest)
+                durable = self._list_durable(RecordKind(kind), view, digest)
+                return vote | ({"is_resend": True} if message.is_resend else {"durable": durable})
+            case Certificate():
+                return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
+            case messages.GetCertificates():
+                return {"type": "get_certificates", "to": to}
+            case messages.Hello():
+                return {
+                    "type": "hello",
+                    "to": to,
+                    "view": message.view,
+                    "finalized_height": message.finalized_height,
+                    "finalized_view": message.finalized_view,
+                    "certificates": sorted(map(_name_certificate, message.certificates)),
+                    "votes": sorted(f"{each.kind.name.lower()} {each.view}" for each in message.votes),
+                    "have": _name_tips(message.have.entries),
+                }
+        return None
+
+    def _describe_lanes(self, to: int | str, message: messages.PeerMessage) -> Json:
+        match message:
+            case Batch():
+                durable = self._list_record(RecordKind.OWN_BATCH, message.header.position, message.digest)
+                durable += ["batch"] * (message.digest in self._durable.batches)
+                signature = to_hex(message.signature)
+                return {
+                    "type": "batch",
+                    "to": to,
+                    "batch": _name_batch(message),
+                    "signature": signature,
+                    "durable": durable,
+                }
+            case messages.Have(entries=entries, delivered=positions, late=late):
+                new = [entry for entry in entries if self._is_first("have", entry.digest)]
+                before, self._positions = self._positions, positions
+                if new or late or positions != before:
+                    durable = ["batch"] * all(entry.digest in self._durable.batches for entry in new)
+                    tips = _name_tips(new)
+                    return {
+                        "type": "have",
+                        "to": to,
+                        "tips": tips,
+                        "finalized": [*positions],
+                        "late": [*late],
+                        "durable": durable,
+                    }
+            case messages.GetBatches(tip_digest=digest) if self._is_first("get_batches", digest):
+                return {"type": "get_batches", "lane": message.lane, "position": message.high, "digest": to_hex(digest)}
+            case messages.Batches():
+                return {"type": "batches", "to": to, "batches": [*map(_name_batch, message.batches)]}
+        return None
+
+    def _describe_commitment(self, to: int | str, message: messages.PeerMessage) -> Json:
+        if not isinstance(message, CommitmentVote) or not self._is_first("commitment_vote", message.height):
+            return None
+        durable = self._list_record(RecordKind.COMMITMENT, message.height, message.digest)
+        durable += ["block"] * (message.height in self._durable.blocks)
+        return {"type": "commitment_vote", "to": to, "height": message.height, "durable": durable}
+
+    def _is_first(self, *subject: object) -> bool:
+        is_new = subject not in self._seen
+        self._seen.add(subject)
+        return is_new
+
+    def _list_record(self, kind: RecordKind, number: int, digest: Digest) -> list[str]:
+        return ["record"] * (VoteRecord(kind, 0, number, digest) in self._durable.votes)
+
+    def _list_durable(self, kind: RecordKind, view: int, digest: Digest) -> list[str]:
+        has_header = kind in (RecordKind.PROPOSAL, RecordKind.NOTARIZE) and digest in self._durable.headers
+        certificates = sorted(self._durable.certificates.values(), key=lambda each: (each.view, each.kind))
+        below = [_name_certificate(each) for each in certificates if each.view < view + (kind is RecordKind.FINALIZE)]
+        return self._list_record(kind, view, digest) + ["header"] * has_header + below
+
+
+def read_message(data: bytes) -> messages.PeerMessage:
+    """Decode a message as if it had arrived on its proper channel."""
+    channels = {kind: channel for _, kind, channel in messages.MESSAGE_TYPES}
+    return messages.decode_message(data, channels[messages.peek_message_type(data) or Vote])
+
+
+def _name_certificate(certificate: Certificate) -> str:
+    return f"{CERTIFICATE_NAMES[certificate.kind]} {certificate.view}"
+
+
+def _name_batch(batch: Batch) -> Json:
+    return [batch.header.lane, batch.header.position, to_hex(batch.digest)]
+
+
+def _name_tips(entries: Iterable[messages.HaveEntry]) -> Json:
+    return sorted([entry.lane, entry.position, to_hex(entry.digest)] for entry in entries)
+
+
+def run_steps(given: Json) -> Json:
+    """Start a replica and return the results of its startup and of each step."""
+    driver = _Driver(given)
+    return {"start": driver.step({"restart": True}), "steps": [driver.step(step) for step in given["steps"]]}
+
+
+HANDLERS = {f"{area}_steps": run_steps for area in ("certificate", "epoch", "lane", "proposal", "timer", "vote")}

@@ -1,0 +1,109 @@
+"""Run cases against an implementation and collect their results."""
+
+from __future__ import annotations
+
+import json
+import time
+import traceback
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import cache
+from typing import Literal, TypeAlias
+
+from sequencer.testing.conformance.comparison import Difference, find_difference
+from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.vectors import Json, VectorCase
+
+Status: TypeAlias = Literal["passed", "failed", "skipped"]
+Implementation: TypeAlias = Callable[[str, Json], Json]
+"""Computes the output of the named handler for an input. It may raise `CaseSkipped` or `CaseFailed`."""
+
+
+class CaseSkipped(Exception):
+    """The case does not apply to this implementation."""
+
+
+class CaseFailed(Exception):
+    """The implementation gave a wrong answer or none."""
+
+    def __init__(self, message: str, difference: Difference | None = None) -> None:
+        super().__init__(message)
+        self.difference = difference
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A vector or an RPC check that is ready to run."""
+
+    handler: str
+    name: str
+    rules: tuple[str, ...]
+    run: Callable[[], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The result of one check."""
+
+    handler: str
+    name: str
+    rules: tuple[str, ...]
+    status: Status
+    seconds: float
+    message: str = ""
+    """The reason why the check failed or was skipped."""
+    difference: Difference | None = None
+
+
+def require_equal(subject: str, expected: Json, actual: Json) -> None:
+    """Raise `CaseFailed` unless the JSON values are equal."""
+    if difference := find_difference(expected, actual):
+        raise CaseFailed(f"wrong {subject}", difference)
+
+
+def bind_vector(handler: str, case: VectorCase, implementation: Implementation) -> Check:
+    """Return the check that an implementation computes the expected output of a case."""
+    return Check(
+        handler,
+        case.name,
+        case.rules,
+        lambda: require_equal("output", case.expected, implementation(handler, case.input)),
+    )
+
+
+_find_handlers = cache(find_handlers)
+
+
+def call_node_handler(handler: str, value: Json) -> Json:
+    """Compute an output with this node's code. Both values pass through JSON text, as they would for an adapter."""
+    if handler not in _find_handlers():
+        raise CaseSkipped("the handler is not supported")
+    return json.loads(json.dumps(_find_handlers()[handler](json.loads(json.dumps(value)))))
+
+
+def select_checks(checks: Iterable[Check], handlers: list[str], rules: list[str], text: str) -> list[Check]:
+    """Apply the filters that are not empty. A rule selects itself and, if it is a section, its requirements."""
+    return [
+        check
+        for check in checks
+        if (not handlers or check.handler in handlers)
+        and (not rules or any(rule in rules or rule.split(".")[0] in rules for rule in check.rules))
+        and text.lower() in check.name.lower()
+    ]
+
+
+def run_check(check: Check) -> Result:
+    """Run a check. An unexpected exception is a failure, since a malformed answer can cause any error."""
+    started = time.monotonic()
+    status: Status = "failed"
+    message, difference = "", None
+    try:
+        check.run()
+        status = "passed"
+    except CaseSkipped as skip:
+        status, message = "skipped", str(skip)
+    except CaseFailed as failure:
+        message, difference = str(failure), failure.difference
+    except Exception as error:  # noqa: BLE001
+        message = "".join(traceback.format_exception(error, limit=-2)).strip()
+    return Result(check.handler, check.name, check.rules, status, time.monotonic() - started, message, difference)

@@ -1,0 +1,29 @@
+"""The list of all black-box checks."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from sequencer.testing.conformance.results import CaseFailed, Check
+from sequencer.testing.conformance.rpc import bundles, chain, errors, evm
+from sequencer.testing.conformance.rpc.client import Client, RpcCheck
+from sequencer_spec.encoding import InvalidError
+
+GROUPS = {"errors": errors.CHECKS, "bundles": bundles.CHECKS, "evm": evm.CHECKS, "chain": chain.CHECKS}
+"""The names take the place of handlers. The chain comes last, so that its latest blocks are not empty."""
+
+
+def bind_checks(client: Client) -> list[Check]:
+    """Return the checks of one node."""
+    return [
+        Check(group, check.name, tuple(check.rules.split()), partial(_run, check, client))
+        for group, checks in GROUPS.items()
+        for check in checks
+    ]
+
+
+def _run(check: RpcCheck, client: Client) -> None:
+    try:
+        check.run(client)
+    except InvalidError as error:
+        raise CaseFailed(f"the specification rejects an object from the node: {error}") from None

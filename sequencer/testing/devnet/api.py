@@ -1,0 +1,492 @@
+"""Run `sequencer devnet` from Python, query its nodes and inject faults into them.
+
+Nodes are addressed by name, such as "val0". A node's home is the directory with its keys, settings and data. This
+module sends JSON-RPC with the standard library, so that a bug in the SDK cannot hide a bug in the node.
+
+Executors are dedicated nodes that run an external rollup in place of the validators. A commitment holds the Merkle
+roots that result from executing a block.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import math
+import signal
+import subprocess
+import sys
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, Self
+
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.ready import read_published
+from sequencer.testing.devnet.temporary import temporary_directory
+
+MAX_READY_SECONDS = 60.0
+MAX_CONTROL_SECONDS = 130.0
+MAX_STOP_SECONDS = 15.0
+"""The time that a process has to exit after SIGINT before it is killed."""
+_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # A proxy cannot reach this host's loopback.
+
+
+class Devnet:
+    """A context manager that starts a devnet in a temporary directory, and stops all its processes on exit.
+
+        with Devnet(validators=4) as devnet:
+            devnet.partition(["val0", "val1"], ["val2", "val3"])
+            devnet.heal()
+
+    A fault is in effect when its method returns, and lasts until `heal`, even if the node restarts. Network faults
+    affect what a node sends to its peers and never its RPC server. For `delay`, `loss`, `bandwidth` and `clock_skew`,
+    a second call replaces the amount, and 0 removes the fault. All fault methods raise the errors of `control`.
+    """
+
+    directory: Path
+    """The directory for the logs and added nodes, which is set once the devnet runs."""
+
+    def __init__(
+        self,
+        validators: int = 4,
+        rollups: str | None = None,
+        full_nodes: int = 0,
+        byzantine: Mapping[str, str] | None = None,
+        options: Sequence[str] = (),
+    ) -> None:
+        """Describe the network. It starts when the `with` block is entered.
+
+        Args:
+            rollups: The value of `--rollups`, such as "alpha,evm-a:evm".
+            byzantine: The behaviour of each Byzantine node, as for `--misbehave`.
+            options: Further arguments of `sequencer devnet`.
+        """
+        self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes)]
+        if rollups is not None:
+            self._arguments += ["--rollups", rollups]
+        self.byzantine = dict(byzantine or {})
+        for name, behaviour in self.byzantine.items():
+            self._arguments += ["--misbehave", f"{name}={behaviour}"]
+        self._arguments += options
+        self._resources = ExitStack()
+        self._is_attached = False
+        self._devnet: subprocess.Popen[bytes] | None = None
+        self._unsupervised: dict[str, subprocess.Popen[bytes]] = {}
+        self._added: list[dict[str, Any]] = []
+        self._candidates: list[str] = []
+        self.ready: dict[str, Any] = {}
+        """The devnet's ready file, which lists its nodes, rollups and accounts. `get_pid` has the current pids."""
+
+    @classmethod
+    def attach(cls, ready_file: Path | None = None) -> Self:
+        """Connect to a running devnet, by default the user's latest. Leaving a `with` block does not stop it.
+
+        Raises:
+            DevnetError: No devnet is running.
+        """
+        try:
+            ready = read_published() if ready_file is None else json.loads(ready_file.read_text())
+        except ValueError:
+            ready = None
+        if not isinstance(ready, dict) or "control" not in ready:
+            problem = "no devnet is running" if ready_file is None else f"{ready_file} is not a ready file"
+            raise DevnetError(f"{problem}; start one with `sequencer devnet`", "no_devnet")
+        devnet = cls()
+        devnet.ready, devnet.directory, devnet._is_attached = ready, Path(str(ready["genesis"])).parent, True
+        devnet.control("fault_list")
+        return devnet
+
+    def __enter__(self) -> Self:
+        if self._is_attached:
+            return self
+        try:
+            self._start()
+        except BaseException:
+            self._stop()
+            raise
+        return self
+
+    def __exit__(self, error_type: type[BaseException] | None, *exc_info: object) -> None:
+        """Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed."""
+        status = self._stop()
+        if status and error_type is None:
+            raise RuntimeError(f"the devnet exited with status {status}")
+
+    @property
+    def validators(self) -> list[str]:
+        """The names of the genesis validators. `get_committee` has the current ones."""
+        return [node["name"] for node in self.ready["validators"]]
+
+    @property
+    def full_nodes(self) -> list[str]:
+        """The names of the full nodes that the devnet started."""
+        return [node["name"] for node in self.ready["full_nodes"]]
+
+    @property
+    def executors(self) -> list[str]:
+        """The names of the nodes that execute external rollups."""
+        return [node["name"] for node in self.ready["executors"]]
+
+    @property
+    def nodes(self) -> list[str]:
+        """The names of the validators, executors and full nodes that the devnet started."""
+        return [*self.validators, *self.executors, *self.full_nodes]
+
+    @property
+    def faults(self) -> list[dict[str, Any]]:
+        """The active faults, oldest first. Each has `kind`, `nodes` and the arguments of its method."""
+        return list(self.control("fault_list")["faults"])
+
+    @property
+    def states(self) -> dict[str, str]:
+        """The state of each node's process: `running`, `paused` or `dead`."""
+        return {node["name"]: node["state"] for node in self.control("fault_list")["nodes"]}
+
+    def kill(self, node: str) -> None:
+        """Crash a node with SIGKILL and wait for it to exit."""
+        if process := self._unsupervised.pop(node, None):
+            process.kill()
+            process.wait(MAX_STOP_SECONDS)
+        else:
+            self.control("fault_kill", node=node)
+
+    def restart(self, node: str) -> None:
+        """Start a node again, killing it first if necessary. On return it serves RPC, but may not have caught up."""
+        if all(added["name"] != node for added in self._added):
+            self.control("fault_restart", node=node)
+            return
+        if node in self._unsupervised:
+            self.kill(node)
+        self._start_unsupervised(node)
+        self._wait_until_started(node)
+
+    def _wait_until_started(self, node: str) -> None:
+        process = self._unsupervised[node]
+        wait_until(
+            lambda: process.poll() is not None or self.is_responding(node), MAX_READY_SECONDS, f"{node} to start"
+        )
+        if process.poll() is not None:
+            raise DevnetError(f"{node} did not start: {self.get_output_path(node).read_text()[-2000:]}", "failed")
+
+    def pause(self, node: str) -> None:
+        """Suspend a node with SIGSTOP. Its sockets stay open."""
+        self.control("fault_pause", node=node)
+
+    def resume(self, node: str) -> None:
+        """Continue a paused node."""
+        self.control("fault_resume", node=node)
+
+    def partition(self, *groups: str | Sequence[str], one_way: bool = False) -> None:
+        """Block traffic between groups of nodes, in addition to any earlier partitions.
+
+        A single group is separated from all other nodes. Otherwise, nodes that are in no group keep all their links.
+        With `one_way`, only traffic from earlier to later groups is blocked. As with any TCP connection, the other
+        direction fails too once the side that hears nothing times out, which takes about four seconds.
+        """
+        names = [[group] if isinstance(group, str) else list(group) for group in groups]
+        self.control("fault_partition", groups=names, one_way=one_way)
+
+    def delay(self, node: str, milliseconds: float) -> None:
+        """Delay everything that a node sends to its peers."""
+        self.control("fault_delay", node=node, milliseconds=milliseconds)
+
+    def loss(self, node: str, fraction: float) -> None:
+        """Lose a fraction of a node's outgoing TCP segments. Each is retransmitted after 200 ms, with backoff."""
+        self.control("fault_loss", node=node, fraction=fraction)
+
+    def bandwidth(self, node: str, bytes_per_second: int) -> None:
+        """Limit the total rate at which a node sends to its peers."""
+        self.control("fault_bandwidth", node=node, bytes_per_second=bytes_per_second)
+
+    def clock_skew(self, node: str, seconds: float) -> None:
+        """Set the wall clock of a node's replica ahead, or behind if `seconds` is negative. Timers are unaffected."""
+        self.control("fault_clock_skew", node=node, seconds=seconds)
+
+    def disk_errors(self, node: str) -> None:
+        """Make a node's file syncs fail with EIO. It stops at its next sync (D2), and cannot run again until `heal`."""
+        self.control("fault_disk_errors", node=node)
+
+    def heal(self) -> None:
+        """Remove all faults, resume paused nodes, and restart those that are dead or had disk errors."""
+        self.control("fault_heal")
+
+    def control(self, method: str, **parameters: object) -> Any:
+        """Return the result of a JSON-RPC call to the supervisor's control server.
+
+        Raises:
+            DevnetError: An argument is invalid, a node failed to start, or the devnet has stopped.
+        """
+        for name, value in parameters.items():
+            if isinstance(value, float) and not math.isfinite(value):  # JSON cannot represent it.
+                raise DevnetError(f"{name}: expected a finite number, got {value}", "usage")
+        url, call = f"{self.ready['control']}/control", {"jsonrpc": "2.0", "id": 0, "method": method}
+        try:
+            (reply,) = _post(url, [{**call, "params": parameters}], MAX_CONTROL_SECONDS)
+        except OSError as error:
+            message = f"the devnet at {url} does not respond ({error}); start one with `sequencer devnet`"
+            raise DevnetError(message, "no_devnet") from error
+        if "error" in reply:
+            raise DevnetError(reply["error"]["message"], reply["error"].get("data", {}).get("reason", "failed"))
+        return reply["result"]
+
+    def get_node(self, name: str) -> dict[str, Any]:
+        """Return a node's entry in the ready file. A node added later has only `name`, `rpc` and `home`."""
+        nodes = (*self.ready["validators"], *self.ready["executors"], *self.ready["full_nodes"], *self._added)
+        for node in nodes:
+            if node["name"] == name:
+                return dict(node)
+        raise DevnetError(f"node: {name!r} is unknown; choose from {', '.join(self.nodes)}", "usage")
+
+    def get_url(self, name: str) -> str:
+        """Return the RPC URL of a node."""
+        return str(self.get_node(name)["rpc"])
+
+    def get_home(self, name: str) -> Path:
+        return Path(self.get_node(name)["home"])
+
+    def get_pid(self, name: str) -> int:
+        """Return the id of the node's current process."""
+        if process := self._unsupervised.get(name):
+            return process.pid
+        return int({node["name"]: node["pid"] for node in self.control("fault_list")["nodes"]}[name])
+
+    def call(self, name: str, method: str, max_seconds: float = 5.0, **parameters: object) -> Any:
+        """Return the result of one JSON-RPC call. Errors are those of `call_many`."""
+        return self.call_many(name, method, [parameters], max_seconds)[0]
+
+    def call_many(
+        self, name: str, method: str, parameters: Sequence[Mapping[str, object]], max_seconds: float = 5.0
+    ) -> list[Any]:
+        """Call a method up to 100 times in one JSON-RPC batch, and return the results in order.
+
+        Raises:
+            OSError: The node did not respond.
+            RuntimeError: A call returned an error.
+        """
+        calls = [
+            {"jsonrpc": "2.0", "id": number, "method": method, "params": params}
+            for number, params in enumerate(parameters)
+        ]
+        replies = _post(self.get_url(name), calls, max_seconds)
+        for reply in replies:
+            if "error" in reply:
+                raise RuntimeError(f"{method} on {name}: {reply['error']}")
+        return [reply["result"] for reply in sorted(replies, key=lambda reply: int(reply["id"]))]
+
+    def get_metrics(self, name: str) -> dict[str, float]:
+        """Return a node's Prometheus samples, keyed as `metric{label="value"}`."""
+        with _OPENER.open(f"{self.get_url(name)}/metrics", timeout=5.0) as response:
+            lines = response.read().decode().splitlines()
+        samples = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
+        return {key: float(value) for key, value in samples}
+
+    def read_bans(self, name: str) -> dict[str, str]:
+        """Return the peers that a node has banned, with the reasons from its event log."""
+        lines = (self.get_home(name) / "events.jsonl").read_text().split("\n")[:-1]  # The last may be incomplete.
+        return {entry["peer"]: entry["reason"] for entry in map(json.loads, lines) if entry["event"] == "peer_banned"}
+
+    def get_output_path(self, name: str) -> Path:
+        """Return the file that receives the stderr of a node."""
+        return self.get_home(name) / "node.log"
+
+    def get_height(self, name: str) -> int:
+        """Return the height of the last block that the node executed."""
+        return int(self.call(name, "seq_status")["height"])
+
+    def get_commitment(self, name: str, height: int) -> str:
+        """Return the digest that commits to the node's execution results at a height."""
+        return str(self.call(name, "seq_getBlock", height=height)["commitment"]["digest"])
+
+    def is_responding(self, name: str) -> bool:
+        try:
+            self.call(name, "seq_status", max_seconds=1.0)
+        except OSError:
+            return False
+        return True
+
+    def is_synced(self, name: str, others: Sequence[str], max_lag: int = 3) -> bool:
+        """Return whether a node is at most `max_lag` blocks behind `others` and has the same commitment."""
+        if not self.is_responding(name):
+            return False
+        heights = {node: self.get_height(node) for node in (name, *others)}
+        common = min(heights.values())
+        if common == 0 or heights[name] + max_lag < max(heights.values()):  # The API has no block at height 0.
+            return False
+        return len({self.get_commitment(node, common) for node in heights}) == 1
+
+    def wait_until_synced(self, name: str, others: Sequence[str], max_seconds: float = 30.0) -> float:
+        """Wait until `is_synced` holds, and return the elapsed seconds."""
+        return wait_until(lambda: self.is_synced(name, others), max_seconds, f"{name} to catch up")
+
+    def wait_for_height(self, names: Sequence[str], height: int, max_seconds: float = 60.0) -> float:
+        """Wait until all the named nodes have reached a height, and return the elapsed seconds."""
+        return wait_until(lambda: min(map(self.get_height, names)) >= height, max_seconds, f"height {height}")
+
+    def get_blocks(self, name: str, first: int, end: int) -> list[dict[str, Any]]:
+        """Return the node's blocks from height `first` up to but excluding `end`."""
+        blocks: list[dict[str, Any]] = []
+        while first < end:
+            response = self.call(name, "seq_getBlocks", **{"from": first, "until": min(end, first + 100)})
+            if not response["blocks"]:
+                raise RuntimeError(f"{name} has no block {first}")
+            blocks += response["blocks"]
+            first = response["next"]
+        return blocks
+
+    def describe(self, name: str) -> str:
+        """Summarize the node's status, or its last output if it does not respond."""
+        if self.is_responding(name):
+            status = self.call(name, "seq_status")
+            return f"{name}: " + ", ".join(
+                f"{key} {status[key]}" for key in ("role", "view", "height", "peers", "alarm")
+            )
+        log = self.get_output_path(name)
+        lines = log.read_text(errors="replace").strip().splitlines()[-3:] if log.exists() else []
+        return f"{name} does not respond: {' | '.join(lines)}"
+
+    def _start_unsupervised(self, name: str, prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
+        command = [*prefix, sys.executable, "-m", "sequencer", "node", "--home", str(self.get_home(name))]
+        process = self._spawn(command, self.get_output_path(name))
+        self._unsupervised[name] = process
+        return process
+
+    def add_full_node(self, name: str, port: int, seeds: Sequence[str] = ()) -> None:
+        """Start a new full node from the genesis. It serves RPC on `port`, and has only `kill` and `restart`.
+
+        It first follows the genesis validators or, if `seeds` is not empty, the nodes with those names.
+        """
+        home = self.directory / name
+        command = [sys.executable, "-m", "sequencer", "init", "--full-node", "--genesis", str(self.ready["genesis"])]
+        command += ["--home", str(home), "--name", name, "--rpc", f"127.0.0.1:{port}"]
+        if seeds:
+            from sequencer.testing.devnet.candidates import describe_seed
+
+            command += ["--seeds", ",".join(describe_seed(self.get_home(seed)) for seed in seeds)]
+        subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
+        self._added.append({"name": name, "rpc": f"http://127.0.0.1:{port}", "home": str(home)})
+        self._start_unsupervised(name)
+
+    def add_validators(self, *names: str) -> None:
+        """Start candidates, wait until they have caught up, and stake one unit of power for each.
+
+        They serve two epochs later at the earliest, which `wait_for_committee` awaits, so use `--epoch-seconds`. Of the
+        fault methods, only `kill` and `restart` apply to them.
+
+        Raises:
+            DevnetError: A name is invalid or in use, a node did not start, or a transaction aborted.
+        """
+        from sequencer.testing.devnet.candidates import bond_candidates, create_candidate
+
+        others = [self.get_home(other) for other in (*self.validators, *self._candidates)]
+        homes = [create_candidate(others[0].parent, name, others) for name in names]
+        for name, home in zip(names, homes, strict=True):
+            self._added.append({"name": name, "rpc": f"http://{home.config.rpc.listen}", "home": str(home.path)})
+            self._start_unsupervised(name)
+        running = self._list_responding_validators()
+        for name in names:
+            self._wait_until_started(name)
+            self.wait_until_synced(name, running[:1], MAX_CONTROL_SECONDS)
+        self._candidates += names
+        bond_candidates(homes, [self.get_url(each) for each in running])
+
+    def retire_validators(self, *names: str) -> None:
+        """Unbond validators' stakes. They keep running, and serve for at least the current and the next epoch."""
+        from sequencer.testing.devnet.candidates import unbond_validators
+
+        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        unbond_validators([self.get_home(name) for name in names], urls)
+
+    def get_committee(self, node: str | None = None) -> list[str]:
+        """Return the names in the current committee, according to `node` or else to a running validator."""
+        validators = self.call(node or self._list_responding_validators()[0], "seq_validators")["validators"]
+        return [validator["name"] for validator in validators]
+
+    def wait_for_committee(self, names: Collection[str], max_seconds: float = 120.0) -> float:
+        """Wait until all the named validators see exactly themselves as the committee. Return the elapsed seconds."""
+        description = f"the committee {', '.join(names)}"
+        return wait_until(
+            lambda: all(set(self.get_committee(name)) == set(names) for name in names), max_seconds, description
+        )
+
+    def _list_responding_validators(self) -> list[str]:
+        """Return the running validators and candidates."""
+        if names := [name for name in (*self.validators, *self._candidates) if self.is_responding(name)]:
+            return names
+        raise DevnetError("no validator responds; restart one", "no_validator")
+
+    def change_setting(self, name: str, setting: str, value: object) -> None:
+        """Change a setting such as `log.level` in a node's `config.toml`. It takes effect at the next start."""
+        from sequencer.node.home.home import change_setting  # The audits that use this module must not load node code.
+
+        change_setting(self.get_home(name), setting, json.dumps(value))
+
+    def _start(self) -> None:
+        self.directory = self._resources.enter_context(temporary_directory())
+        ready_file = self.directory / "ready.json"
+        command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
+        command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
+        self._devnet = self._spawn(command, self.directory / "devnet.log")
+        wait_until(lambda: ready_file.exists() or self._has_exited(), MAX_READY_SECONDS, "the devnet to start")
+        if not ready_file.exists():
+            raise RuntimeError(f"the devnet did not start:\n{(self.directory / 'devnet.log').read_text()[-2000:]}")
+        self.ready = json.loads(ready_file.read_text())
+
+    def _spawn(self, command: Sequence[str], log_path: Path) -> subprocess.Popen[bytes]:
+        """Start a child that stops when this process exits, even by SIGKILL, because its stdin pipe then closes."""
+        command = [*command, "--stop-when-stdin-closes"]
+        with log_path.open("ab") as log:
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
+        assert process.stdin is not None
+        self._resources.enter_context(process.stdin)
+        return process
+
+    def _has_exited(self) -> bool:
+        return self._devnet is not None and self._devnet.poll() is not None
+
+    def _stop(self) -> int:
+        for process in self._unsupervised.values():
+            _terminate(process)
+        status = 0 if self._devnet is None else _terminate(self._devnet)
+        self._resources.close()
+        return status
+
+
+def _terminate(process: subprocess.Popen[bytes]) -> int:
+    if process.poll() is None:
+        process.send_signal(signal.SIGINT)
+    try:
+        return process.wait(MAX_STOP_SECONDS)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
+        return -signal.SIGKILL
+
+
+def _post(url: str, calls: list[dict[str, object]], max_seconds: float) -> list[dict[str, Any]]:
+    request = urllib.request.Request(url, json.dumps(calls).encode(), {"content-type": "application/json"})
+    try:
+        with _OPENER.open(request, timeout=max_seconds) as response:
+            replies = json.load(response)
+    except urllib.error.HTTPError as error:
+        with error:
+            replies = json.load(error)
+    except (http.client.HTTPException, json.JSONDecodeError) as error:
+        raise ConnectionError(f"incomplete response from {url}: {error}") from error
+    return replies if isinstance(replies, list) else [replies]
+
+
+def wait_until(condition: Callable[[], bool], max_seconds: float, description: str) -> float:
+    """Poll until `condition` holds, and return the elapsed seconds.
+
+    Raises:
+        TimeoutError: The deadline passed. `description` completes the message "waiting for ...".
+    """
+    started = time.monotonic()
+    while not condition():
+        if time.monotonic() - started > max_seconds:
+            raise TimeoutError(f"timed out after {max_seconds} s waiting for {description}")
+        time.sleep(0.05)
+    return time.monotonic() - started

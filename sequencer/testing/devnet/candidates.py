@@ -1,0 +1,105 @@
+"""Create candidate validators for a running devnet, and send their staking transactions.
+
+A home is the directory with a node's keys, settings and data.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from p2p.addresses import HostPort
+from sequencer.api.keys import read_key, write_key
+from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
+from sequencer.node.home.config_file import override
+from sequencer.node.home.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
+from sequencer.node.home.registration import make_home_registration
+from sequencer.protocol.chain.genesis import NAME_PATTERN
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import VerifiedReceipt
+from sequencer.sdk.builder import Account
+from sequencer.sdk.client import Client
+from sequencer.sdk.faucet import FEE_AMOUNT, request_funds
+from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.genesis.accounts import STAKE_SUFFIX
+from sequencer.testing.devnet.network import make_validator_keys
+from sequencer.testing.devnet.ports import find_free_addresses
+
+
+def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home:
+    """Create a candidate's home and stake account in a devnet's directory.
+
+    `others` are the homes of the other validators, genesis validators first. The candidate gets the settings of the
+    first, and the later validators as seed peers.
+    """
+    if not NAME_PATTERN.match(name) or (directory / name).exists():
+        raise DevnetError(f"name: expected an unused name from [a-z0-9-], got {name!r}", "usage")
+    homes = [read_home(path) for path in others]
+    template, count = homes[0], len(homes[0].genesis.validators)
+    (address,) = find_free_addresses(1, len(VALIDATOR_HOSTS) + 1)
+    settings = {
+        "p2p.listen": address,
+        "p2p.advertise": address,
+        "p2p.peers": {home.config.name: home.config.p2p.advertise for home in homes[:count]},
+        "p2p.seeds": {compute_peer_ids(home.keys)["open"]: get_p2p_addresses(home)["open"] for home in homes[count:]},
+        "rpc.listen": HostPort(address.host, address.port + len(VALIDATOR_HOSTS)),
+    }
+    config = replace(template.config, name=name, validator=ValidatorConfig(), devnet=DevnetFaultsConfig())
+    keys = make_validator_keys(secrets.token_bytes(32), name)
+    write_home(directory / name, override(config, settings), keys, template.genesis, template.accounts)
+    write_key(_get_account_path(directory / name), secrets.token_bytes(32))
+    return read_home(directory / name)
+
+
+def describe_seed(path: Path) -> str:
+    """Return the entry of `sequencer init --seeds` for the node with this home."""
+    home = read_home(path)
+    return f"{compute_peer_ids(home.keys)['open']}@{get_p2p_addresses(home)['open']}"
+
+
+def bond_candidates(homes: Sequence[Home], urls: Sequence[str]) -> None:
+    """Fund each candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
+
+    async def bond(client: Client, home: Home) -> None:
+        account, unit = _read_account(home.path), home.genesis.parameters.stake_unit
+        await request_funds(client, account.address, fee_amount=FEE_AMOUNT + unit, asset_amount=0)
+        _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
+        _check("bond", await client.bond(account, unit))
+
+    trio.run(_send_each, bond, homes, urls)
+
+
+def unbond_validators(paths: Sequence[Path], urls: Sequence[str]) -> None:
+    """Unbond the one unit of voting power with which a devnet's validators start. `paths` are their homes."""
+
+    async def unbond(client: Client, home: Home) -> None:
+        _check("unbond", await client.unbond(_read_account(home.path), home.genesis.parameters.stake_unit))
+
+    trio.run(_send_each, unbond, [read_home(path) for path in paths], urls)
+
+
+async def _send_each(
+    send: Callable[[Client, Home], Awaitable[None]], homes: Sequence[Home], urls: Sequence[str]
+) -> None:
+    async with Client(urls) as client:
+        await client.fetch_genesis()
+        for home in homes:
+            await send(client, home)
+
+
+def _check(operation: str, receipt: VerifiedReceipt) -> None:
+    if receipt.status is not Status.COMMIT:
+        raise DevnetError(f"{operation} aborted with {receipt.reason}", "aborted")
+
+
+def _get_account_path(home: Path) -> Path:
+    return home.parent / ACCOUNTS_DIRECTORY / f"{home.name}{STAKE_SUFFIX}.pem"
+
+
+def _read_account(home: Path) -> Account:
+    return Account(read_key(_get_account_path(home)))

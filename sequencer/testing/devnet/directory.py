@@ -1,0 +1,269 @@
+"""Create or resume a devnet's directory, and assign its nodes' ports and settings.
+
+Each node has a home, the subdirectory that holds its keys, settings and data:
+
+    devnet.json         the configuration that the network was created with
+    genesis.bin         the genesis, for `sequencer verify --genesis`
+    peers.txt           the validators' public addresses, for `sequencer init --full-node`
+    accounts/NAME.pem   keys of the funded accounts, including val0-stake.pem, which owns the stake of val0
+    anvil.json          the state of the L1, with `--l1 anvil`
+    val0/, val1/, ...   validator homes
+    gamma-0/, ...       executor homes, here for an external rollup named gamma
+    full0/, ...         full node homes
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+import msgspec
+
+from p2p.addresses import MAX_PORT, is_peer_id
+from p2p.sockets import describe_owner
+from sequencer.api.keys import write_key
+from sequencer.node.home.config import NodeConfig, P2pConfig
+from sequencer.node.home.config_file import override
+from sequencer.node.home.home import Home, get_p2p_addresses, read_home, write_config, write_home
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.testing.devnet.behaviours import parse_behaviours
+from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.genesis.executors import get_executor_rollups
+from sequencer.testing.devnet.genesis.rollups import parse_rollups
+from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
+from sequencer.testing.devnet.ports import find_free_addresses, is_port_free
+
+CONFIG_FILE = "devnet.json"
+GENESIS_FILE = "genesis.bin"
+PEERS_FILE = "peers.txt"
+ACCOUNTS_DIRECTORY = "accounts"
+DEFAULT_RPC_PORT = 8_600
+FULL_NODE_PREFIX = "full"
+MAX_FULL_NODES = 16
+
+
+@dataclass(frozen=True, slots=True)
+class RunOptions:
+    """Options that can change each time a devnet starts. None keeps a node's previous or default setting."""
+
+    port: int | None
+    """First of the consecutive RPC ports. 0 picks free ports; None prefers the previous or default ports."""
+    durability: str | None
+    is_gossip_enabled: bool | None
+    disabled_lanes: tuple[str, ...]
+    """Names of validators that must not batch transactions themselves."""
+    allowed_peer_ids: tuple[str, ...]
+    full_nodes: int = 0
+    """Minimum number of full nodes. Resuming a devnet never removes any."""
+    behaviours: tuple[str, ...] = ()
+    """`NAME=BEHAVIOUR` entries for validators and executors that misbehave deliberately."""
+    retain_bytes: int | None = None
+    retain_heights: int | None = None
+    mutant: str = ""
+    """The name of a deliberate bug that every node applies to itself."""
+    l1_url: str | None = None
+
+
+def is_devnet(directory: Path) -> bool:
+    """Return whether the directory contains a devnet."""
+    return (directory / CONFIG_FILE).is_file()
+
+
+def create(
+    directory: Path, config: DevnetConfig, options: RunOptions, network: NetworkSpec | None = None
+) -> tuple[Home, ...]:
+    """Create a devnet and return the homes of its validators, executors and full nodes, in that order.
+
+    The `network` is generated from `config` unless it is given. `devnet.json` is written last, so that an
+    incomplete directory is never resumed.
+    """
+    network = network or generate_network(config)
+    configs = make_configs(network)
+    count = len(configs)
+    configs += _make_full_node_configs(name_full_nodes(options.full_nodes), configs)
+    configs = apply_options(configs, network.genesis, options)
+    write_network(directory, network, configs[:count])
+    for node in configs[count:]:
+        keys = make_full_node_keys(config.seed, node.name)
+        write_home(directory / node.name, node, keys, network.genesis, network.accounts)
+    (directory / CONFIG_FILE).write_text(json.dumps(asdict(config)) + "\n")
+    return tuple(read_home(directory / node.name) for node in configs)
+
+
+def prepare_directory(directory: Path) -> None:
+    """Create the directory of a new network. Raise `DevnetError` if it exists and is not empty."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if any(directory.iterdir()):
+        raise DevnetError(f"{directory} is not empty; choose a new or empty directory", "directory_not_empty")
+
+
+def write_network(
+    directory: Path,
+    network: NetworkSpec,
+    configs: Sequence[NodeConfig],
+    is_devnet: bool = True,
+    passphrase: bytes | None = None,
+) -> None:
+    """Write the homes, genesis and account keys. Raise `DevnetError` unless the directory is new or empty."""
+    prepare_directory(directory)
+    write_homes(network, directory, configs, is_devnet, passphrase)
+    peers = get_public_addresses(configs)
+    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
+    (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
+    (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
+    for account in (*network.accounts, *network.stake_accounts):
+        write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
+
+
+def check_genesis_options(
+    directory: Path,
+    validators: int | None,
+    rollups: str | None,
+    seed: int | None,
+    allocations: tuple[str, ...] = (),
+    state_files: tuple[str, ...] = (),
+    parameters: tuple[str, ...] = (),
+    l1: str | None = None,
+    freeze_delay: int | None = None,
+) -> DevnetConfig:
+    """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
+    _read_homes(directory, "val")  # An incompatible home is the more useful error.
+    path = directory / CONFIG_FILE
+    try:
+        config = msgspec.json.decode(path.read_bytes(), type=DevnetConfig)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise DevnetError(f"{path} is invalid: {error}", "invalid_directory") from None
+    for option, original, matches in (
+        ("--validators", config.validators, validators in (None, config.validators)),
+        ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
+        ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
+        ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
+        ("--param", " --param ".join(config.parameters) or None, parameters in ((), config.parameters)),
+        ("--seed", config.seed, seed in (None, config.seed)),
+        ("--l1", config.l1, l1 in (None, config.l1)),
+        ("--freeze-delay", config.freeze_delay, freeze_delay in (None, config.freeze_delay)),
+    ):
+        if not matches:
+            created = f"without {option}" if original is None else f"with {option} {original}"
+            raise DevnetError(
+                f"{directory} was created {created}; omit {option} to resume it, or choose another --home",
+                "conflicting_option",
+            )
+    return config
+
+
+def resume(directory: Path, options: RunOptions) -> tuple[Home, ...]:
+    """Apply `options` to an existing devnet and return its homes in the same order as `create`.
+
+    RPC ports are reused when possible. Other nodes may know the p2p ports, so a busy one raises `DevnetError`.
+    """
+    validators = _read_homes(directory, "val")
+    if not validators:
+        raise DevnetError(f"{directory} contains {CONFIG_FILE} but no validator homes", "invalid_directory")
+    _add_full_nodes(directory, validators, options)
+    genesis = validators[0].genesis
+    executors = [read_home(directory / name) for name in sorted(get_executor_rollups(genesis))]
+    homes = [*validators, *executors, *_read_homes(directory, FULL_NODE_PREFIX)]
+    for home in homes:
+        _require_p2p_ports(home)
+    configs = apply_options([home.config for home in homes], genesis, options)
+    for home, config in zip(homes, configs, strict=True):
+        if config != home.config:
+            write_config(home.path, config)
+    return tuple(replace(home, config=config) for home, config in zip(homes, configs, strict=True))
+
+
+def name_full_nodes(count: int) -> list[str]:
+    """Return the names `full0`, `full1`, ... Raise `DevnetError` if `count` is out of range."""
+    if not 0 <= count <= MAX_FULL_NODES:
+        raise DevnetError(f"--full-nodes: expected 0..{MAX_FULL_NODES}, got {count}", "usage")
+    return [f"{FULL_NODE_PREFIX}{number}" for number in range(count)]
+
+
+def _add_full_nodes(directory: Path, validators: Sequence[Home], options: RunOptions) -> None:
+    """Create any missing full node homes. The caller assigns their ports afterwards."""
+    names = [name for name in name_full_nodes(options.full_nodes) if not (directory / name).exists()]
+    for config in _make_full_node_configs(names, [home.config for home in validators]):
+        keys = make_full_node_keys(None, config.name)
+        write_home(directory / config.name, config, keys, validators[0].genesis, validators[0].accounts)
+
+
+def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfig]) -> list[NodeConfig]:
+    return [NodeConfig(name, P2pConfig(peers=get_public_addresses(validators))) for name in names]
+
+
+def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunOptions) -> list[NodeConfig]:
+    """Assign ports and apply `options`. The previous RPC ports are reused if all of them are free."""
+    _check_options(options, [validator.name for validator in genesis.validators])
+    behaviours = parse_behaviours(options.behaviours, genesis)
+    ports = tuple(config.rpc.listen.port for config in configs)
+    if options.port is not None or not all(port and is_port_free(port) for port in ports):
+        ports = choose_rpc_ports(len(configs), options.port)
+    changed = []
+    for config, port, spare in zip(configs, ports, find_free_addresses(len(configs)), strict=True):
+        changes = {
+            "rpc.listen": replace(config.rpc.listen, port=port),
+            "p2p.listen": None if config.p2p.listen.port else spare,
+            "p2p.gossip": options.is_gossip_enabled,
+            "p2p.allowed_peer_ids": tuple(dict.fromkeys(config.p2p.allowed_peer_ids + options.allowed_peer_ids)),
+            "storage.durability": options.durability,
+            "storage.retain_heights": options.retain_heights,
+            "storage.retain_bytes": options.retain_bytes,
+            "l1.url": options.l1_url,
+            "devnet.mutant": options.mutant,
+            "validator.lane": config.name not in options.disabled_lanes,
+            "executor.behaviour": "",
+            "devnet.behaviours": (),
+            "devnet.accomplices": (),
+            **behaviours.get(config.name, {}),
+        }
+        changed.append(override(config, changes))
+    return changed
+
+
+def _check_options(options: RunOptions, validators: Sequence[str]) -> None:
+    unknown = sorted(set(options.disabled_lanes) - set(validators))
+    if unknown:
+        raise DevnetError(
+            f"--disable-lane {unknown[0]}: unknown validator; choose from {', '.join(validators)}", "usage"
+        )
+    for peer_id in options.allowed_peer_ids:
+        if not is_peer_id(peer_id):
+            raise DevnetError(f"--allow-peer {peer_id}: expected a libp2p peer id (12D3Koo... or Qm...)", "usage")
+
+
+def choose_rpc_ports(count: int, base: int | None) -> tuple[int, ...]:
+    """Return `count` consecutive RPC ports starting at `base`, or raise `DevnetError` if they are unavailable.
+
+    A `base` of 0 picks any free ports. None tries the default ports and falls back to free ones.
+    """
+    first = DEFAULT_RPC_PORT if base is None else base
+    if not 0 <= first <= MAX_PORT + 1 - count:
+        raise DevnetError(f"--port: expected 0..{MAX_PORT + 1 - count} for {count} nodes, got {first}", "usage")
+    ports = tuple(range(first, first + count))
+    busy = [port for port in ports if not is_port_free(port)] if base != 0 else list(ports)
+    if not busy:
+        return ports
+    if base:
+        raise DevnetError(f"port {busy[0]} is in use{describe_owner(busy[0])}; try --port 0", "port_busy")
+    return tuple(address.port for address in find_free_addresses(count))
+
+
+def _require_p2p_ports(home: Home) -> None:
+    for role, address in get_p2p_addresses(home).items():
+        port = address.port
+        if port and not is_port_free(port):
+            raise DevnetError(
+                f"{home.config.name}: {role} port {port} is in use{describe_owner(port)}; free it to resume",
+                "port_busy",
+            )
+
+
+def _read_homes(directory: Path, prefix: str) -> list[Home]:
+    """Read the homes named `prefix` plus a number, in numeric order."""
+    paths = [path.parent for path in directory.glob(f"{prefix}*/{GENESIS_FILE}")]
+    numbers = {int(path.name.removeprefix(prefix)): path for path in paths if path.name[len(prefix) :].isdecimal()}
+    return [read_home(numbers[number]) for number in sorted(numbers)]

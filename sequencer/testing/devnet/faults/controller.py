@@ -1,0 +1,170 @@
+"""Hold the active faults of a devnet, and apply them to its node processes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any
+
+import trio
+
+from sequencer.api.encoding import to_json
+from sequencer.node.home.home import Home, compute_peer_ids
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults
+from sequencer.testing.devnet.process import NodeProcess
+
+MAX_PARTITIONS = 64
+
+
+class FaultController:
+    """Runs one verb at a time. A verb raises `DevnetError` if its arguments are invalid or a node cannot start."""
+
+    def __init__(
+        self,
+        homes: Sequence[Home],
+        children: Sequence[NodeProcess],
+        start_node: Callable[[int, NodeFaults], Awaitable[None]],
+        report: Callable[[Mapping[str, Any]], None],
+    ) -> None:
+        """`start_node` replaces the dead process at an index of `children`. `report` receives each verb as JSON."""
+        self.faults: list[Fault] = []
+        self._homes = homes
+        self._children = children
+        self._start_node = start_node
+        self._report = report
+        self._names = [home.config.name for home in homes]
+        self._peer_ids = {home.config.name: tuple(compute_peer_ids(home.keys).values()) for home in homes}
+        self._lock = trio.Lock()
+
+    def describe(self) -> dict[str, Any]:
+        """Return the result of `fault_list`."""
+        nodes = [
+            {"name": child.name, "role": _get_role(home), "rpc": child.rpc, "state": child.state, "pid": child.pid}
+            for home, child in zip(self._homes, self._children, strict=True)
+        ]
+        return {"faults": to_json(self.faults), "nodes": nodes}
+
+    async def kill(self, node: str) -> None:
+        async with self._lock:
+            await self._kill(self._find(node))
+            self._add(Fault("kill", (node,)))
+
+    async def restart(self, node: str) -> None:
+        async with self._lock:
+            index = self._find(node)
+            self._report({"kind": "restart", "nodes": [node]})
+            await self._kill(index)
+            await self._start(index)
+
+    async def pause(self, node: str) -> None:
+        async with self._lock:
+            await self._find_alive(node).pause()
+            self._add(Fault("pause", (node,)))
+
+    async def resume(self, node: str) -> None:
+        async with self._lock:
+            await self._find_alive(node).resume(self._get_node_faults(node))
+            self._remove("pause", node)
+            self._report({"kind": "resume", "nodes": [node]})
+
+    async def partition(self, groups: tuple[tuple[str, ...], ...], one_way: bool) -> None:
+        nodes = [name for group in groups for name in group]
+        for name in nodes:
+            self._find(name, "groups")
+        if len(groups) == 1:
+            groups += (tuple(name for name in self._names if name not in nodes),)
+        if not groups or not all(groups) or len(set(nodes)) < len(nodes):
+            raise DevnetError("groups: each side needs at least one node, and a node may appear only once", "usage")
+        fault = Fault("partition", tuple(name for group in groups for name in group), groups, one_way)
+        async with self._lock:
+            if fault not in self.faults:
+                if sum(other.kind == "partition" for other in self.faults) >= MAX_PARTITIONS:
+                    raise DevnetError(f"groups: {MAX_PARTITIONS} partitions are active; heal them first", "usage")
+                self.faults.append(fault)
+            self._report(to_json(fault))
+            await self._update_nodes()
+
+    async def degrade(self, fault: Fault) -> None:
+        """Replace one node's fault of the same kind. An amount of 0 removes it."""
+        (node,) = fault.nodes
+        home = self._homes[self._find(node)]
+        if fault.kind == "disk_errors" and home.config.storage.durability != "fsync":
+            raise DevnetError(f"node: {node} never syncs its files; start the devnet with --durability fsync", "usage")
+        async with self._lock:
+            self._add(fault)
+            if 0 in (fault.milliseconds, fault.fraction, fault.bytes_per_second, fault.seconds):
+                self._remove(fault.kind, node)
+            await self._update_nodes()
+
+    async def heal(self) -> None:
+        async with self._lock:
+            failing = [child for child in self._children if child.faults.has_disk_errors]
+            self.faults.clear()
+            self._report({"kind": "heal", "nodes": []})
+            for child in failing:
+                # A node whose sync has just failed may still be shutting down, and would be left dead.
+                await self._kill(self._find(child.name))
+            for child in self._children:
+                if child.state == "paused":
+                    await child.resume(NodeFaults())
+            await self._update_nodes()
+            errors: list[str] = []
+
+            async def start(index: int) -> None:
+                try:
+                    await self._start(index)
+                except DevnetError as error:
+                    errors.append(str(error))
+
+            async with trio.open_nursery() as nursery:
+                for index, child in enumerate(self._children):
+                    if not child.is_running:
+                        nursery.start_soon(start, index)
+            if errors:
+                raise DevnetError("\n".join(errors), "node_failed")
+
+    async def _kill(self, index: int) -> None:
+        child = self._children[index]
+        child.kill()
+        await child.wait()
+        self._remove("pause", child.name)
+
+    async def _start(self, index: int) -> None:
+        await self._start_node(index, self._get_node_faults(self._names[index]))
+        self._remove("kill", self._names[index])
+
+    async def _update_nodes(self) -> None:
+        """Send each running node its settings. The others get theirs when they resume or restart."""
+        running = [child for child in self._children if child.state == "running"]
+        for child in running:
+            child.send_faults(self._get_node_faults(child.name))
+        for child in running:
+            await child.wait_for_acknowledgements()
+
+    def _get_node_faults(self, node: str) -> NodeFaults:
+        return get_node_faults(node, self.faults, self._peer_ids)
+
+    def _add(self, fault: Fault) -> None:
+        self._remove(fault.kind, *fault.nodes)
+        self.faults.append(fault)
+        self._report(to_json(fault))
+
+    def _remove(self, kind: str, node: str) -> None:
+        self.faults[:] = [fault for fault in self.faults if (fault.kind, fault.nodes) != (kind, (node,))]
+
+    def _find(self, node: str, field: str = "node") -> int:
+        if node not in self._names:
+            raise DevnetError(f"{field}: {node[:64]!r} is unknown; choose from {', '.join(self._names)}", "usage")
+        return self._names.index(node)
+
+    def _find_alive(self, node: str) -> NodeProcess:
+        child = self._children[self._find(node)]
+        if not child.is_running:
+            raise DevnetError(f"node: {node} is dead; restart it first", "usage")
+        return child
+
+
+def _get_role(home: Home) -> str:
+    if home.keys.is_validator:
+        return "validator"
+    return "executor" if home.config.executor.rollup else "full_node"

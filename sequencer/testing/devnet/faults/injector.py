@@ -1,0 +1,57 @@
+"""Apply the supervisor's fault settings inside a node process.
+
+The settings arrive on standard input, one line at a time. The first line is read before the node opens its store or a
+port, so a restarted node never runs without its faults. Each later line is acknowledged with a newline on stdout.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import signal
+import sys
+import time
+from contextlib import suppress
+from dataclasses import replace
+
+import msgspec
+
+from p2p.network import Network, NetworkConfig
+from sequencer.node.node import make_libp2p_network
+from sequencer.node.store.disk import sync_data
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.faults.links import Interface
+
+STDIN, STDOUT = 0, 1
+PR_SET_PDEATHSIG = 1
+
+
+class FaultInjector:
+    """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
+
+    def __init__(self) -> None:
+        if sys.platform == "linux":
+            # A paused node cannot see its stdin close, so the kernel must continue it when the supervisor dies.
+            ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGCONT))
+        with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
+            self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))
+        self._partial_line = b""
+
+    def on_input(self, data: bytes) -> None:
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+        for line in lines:
+            self._interface.update(msgspec.json.decode(line, type=NodeFaults))
+            with suppress(BrokenPipeError):  # The supervisor has exited, so the node is about to stop.
+                os.write(STDOUT, b"\n")
+
+    def make_network(self, config: NetworkConfig) -> Network:
+        return make_libp2p_network(replace(config, wrap_socket=self._interface.wrap_socket))
+
+    def sync_file(self, descriptor: int) -> None:
+        if self._interface.faults.has_disk_errors:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        sync_data(descriptor)
+
+    def get_time_ns(self) -> int:
+        return time.time_ns() + round(self._interface.faults.clock_skew_seconds * 1e9)

@@ -1,0 +1,104 @@
+"""The funded accounts and initial rollup state of a generated genesis.
+
+Every account gets a fee balance, and a balance of each asset on every rollup that supports transfers. Rollups that
+support swaps also get funded pools. A benchmark adds many unnamed accounts, which hold only `LOAD_ASSET`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from sequencer.api.results import DevAccount
+from sequencer.protocol.chain.genesis import ANVIL_VM, EVM_VM
+from sequencer.protocol.codec import convert
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.bundle import validate_key
+from sequencer.protocol.primitives import Address, StateValue, StoredValue
+from sequencer.sdk.faucet import FAUCET_ACCOUNT
+from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.vm.builtin.amm import make_reserve_key, swap
+from sequencer.vm.builtin.transfer import make_balance_key
+from sequencer.vm.discovery import load_vm, report_plugin_errors
+
+USER_ACCOUNTS = ("alice", "bob", "carol", "dave")
+"""Accounts for interactive use and the examples."""
+LOAD_ACCOUNTS = 16
+"""Number of accounts (`load0`, `load1`, ...) reserved for `sequencer load`."""
+HOT_ACCOUNT = "hot"
+"""An account that many load test bundles spend from, to create contention."""
+STAKE_SUFFIX = "-stake"
+ASSETS = ("copper", "gold", "silver")
+LOAD_ASSET = "gold"
+POOLS = (("gold", "silver"), ("copper", "silver"))
+
+USER_FEE_BALANCE = 1_000_000_000
+"""Enough for about a million transactions."""
+USER_BALANCE = 1_000_000
+LOAD_FEE_BALANCE = 1_000_000_000_000
+LOAD_BALANCE = 1_000_000_000_000
+FAUCET_BALANCE = 10**16
+POOL_RESERVE = 100_000_000
+"""Initial amount of each asset in a pool."""
+
+
+def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
+    """Create the accounts. `derive_seed` maps a label to a 32-byte private key seed."""
+    names = (*USER_ACCOUNTS, HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS)), FAUCET_ACCOUNT)
+    seeds = {name: derive_seed(f"account {name}") for name in names}
+    return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
+
+
+def make_stake_accounts(validators: Sequence[str], derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
+    """Create the account NAME-stake for each validator. It holds only fee units."""
+    seeds = {f"{name}{STAKE_SUFFIX}": derive_seed(f"stake {name}") for name in validators}
+    return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
+
+
+def make_fee_balances(
+    accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
+) -> tuple[tuple[Address, int], ...]:
+    """Return (address, fee balance) pairs, sorted as the genesis requires."""
+    balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE)
+    for account in accounts:
+        balances[account.address] = _choose_balance(account, USER_FEE_BALANCE, LOAD_FEE_BALANCE)
+    return tuple(sorted(balances.items()))
+
+
+def make_rollup_state(
+    vm: str, accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), has_public_keys: bool = True
+) -> tuple[tuple[str, StateValue], ...]:
+    """Return a rollup's initial state, sorted by key. Raise `LocalError` if the VM is unknown."""
+    if vm in (EVM_VM, ANVIL_VM):
+        return tuple(sorted(make_evm_state(has_public_keys).items()))
+    definition = load_vm(vm)
+    operations = definition.operations
+    state: dict[str, StateValue] = {}
+    if definition.describe().has_balances:
+        state.update(_make_balances(accounts))
+        state.update((make_balance_key(LOAD_ASSET, address), LOAD_BALANCE) for address in unnamed)
+    if operations.get("swap") is swap:
+        state.update(_make_pools())
+    if definition.genesis is not None:
+        with report_plugin_errors(vm):
+            entries = definition.genesis({account.name: account.address for account in accounts})
+            for key, value in entries.items():
+                state[validate_key(key, f"genesis key {key!r}")] = value and convert(value, StoredValue, key)
+    return tuple(sorted(state.items()))
+
+
+def _choose_balance(account: DevAccount, for_users: int, for_load: int) -> int:
+    if account.name == FAUCET_ACCOUNT:
+        return FAUCET_BALANCE
+    return for_users if account.name in USER_ACCOUNTS or account.name.endswith(STAKE_SUFFIX) else for_load
+
+
+def _make_balances(accounts: Sequence[DevAccount]) -> Mapping[str, int]:
+    return {
+        make_balance_key(asset, account.address): _choose_balance(account, USER_BALANCE, LOAD_BALANCE)
+        for account in accounts
+        for asset in ASSETS
+    }
+
+
+def _make_pools() -> Mapping[str, int]:
+    return {make_reserve_key(*pair): POOL_RESERVE for a, b in POOLS for pair in ((a, b), (b, a))}

@@ -1,0 +1,65 @@
+"""Generate names and keys for the executors of a new network.
+
+An executor is a full node that also executes one external rollup and signs attestations about it. The genesis lists
+each executor's public key under its rollup.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from p2p.addresses import HostPort
+from sequencer.node.home.config import ANY_LOOPBACK_PORT
+from sequencer.node.home.home import NodeKeys
+from sequencer.protocol.chain.genesis import NAME_PATTERN, Genesis, GenesisExecutor
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.genesis.rollups import RollupConfig
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorConfig:
+    """The requested rollup, name and address of an executor."""
+
+    rollup: str
+    name: str
+    listen: HostPort = ANY_LOOPBACK_PORT
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorSpec:
+    """An executor together with its generated keys."""
+
+    config: ExecutorConfig
+    keys: NodeKeys
+
+    @property
+    def genesis_entry(self) -> GenesisExecutor:
+        assert self.keys.executor is not None
+        return GenesisExecutor(self.config.name, Ed25519Signer(self.keys.executor).public_key)
+
+
+def make_default_executors(rollup: RollupConfig) -> tuple[ExecutorConfig, ...]:
+    """Name a rollup's executors `ROLLUP-0`, `ROLLUP-1`, ..., which cannot clash with other devnet node names."""
+    configs = tuple(ExecutorConfig(rollup.name, f"{rollup.name}-{number}") for number in range(rollup.executors))
+    for config in configs:
+        if not NAME_PATTERN.match(config.name):
+            raise LocalError(f"--rollups: executor name {config.name!r} is too long; shorten the rollup name")
+    return configs
+
+
+def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str], bytes]) -> tuple[ExecutorSpec, ...]:
+    """Return the executors sorted by name, as the genesis requires. `derive` maps a label to a 32-byte key seed."""
+    return tuple(
+        ExecutorSpec(
+            config,
+            NodeKeys((), None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
+        )
+        for config in sorted(configs, key=lambda config: config.name)
+    )
+
+
+def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
+    """Map each executor's name to the name of its rollup."""
+    return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}

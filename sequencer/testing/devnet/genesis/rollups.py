@@ -1,0 +1,83 @@
+"""Parse the `--rollups` option, a comma-separated list of `NAME[:VM][:executors=N][:chain_id=N]` entries.
+
+By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
+nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
+`evm` and `anvil` execute Ethereum transactions.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import count
+
+from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, MAX_CHAIN_ID, MAX_EXECUTORS, NAME_PATTERN
+from sequencer.protocol.errors import LocalError
+
+MAX_ROLLUPS = 64
+DEFAULT_ROLLUPS = "alpha,beta,gamma,evm-a:evm,evm-b:evm"
+DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
+DEFAULT_VM = "transfer"
+MAX_LOCAL_EXECUTORS = 32
+"""Limit on the total number of executors across all rollups."""
+FIRST_CHAIN_ID = 901
+ETHEREUM_VMS = (EVM_VM, ANVIL_VM)
+_OPTION_LIMITS = {"executors": MAX_EXECUTORS, "chain_id": MAX_CHAIN_ID}
+
+
+@dataclass(frozen=True, slots=True)
+class RollupConfig:
+    """One entry of the `--rollups` option."""
+
+    name: str
+    vm: str
+    executors: int = 0
+    """Number of executors, or 0 for an embedded rollup."""
+    chain_id: int = 0
+    """The EIP-155 chain id of an Ethereum rollup. By default they are numbered from `FIRST_CHAIN_ID`."""
+
+
+def parse_rollups(text: str) -> tuple[RollupConfig, ...]:
+    """Parse the option's value. Raise `LocalError` if it is invalid."""
+    rollups = tuple(_parse_rollup(part) for part in text.split(","))
+    if len({rollup.name for rollup in rollups}) != len(rollups):
+        raise LocalError(f"--rollups {text}: duplicate rollup name")
+    if len(rollups) > MAX_ROLLUPS:
+        raise LocalError(f"--rollups: expected at most {MAX_ROLLUPS} rollups, got {len(rollups)}")
+    if sum(rollup.executors for rollup in rollups) > MAX_LOCAL_EXECUTORS:
+        raise LocalError(f"--rollups: expected at most {MAX_LOCAL_EXECUTORS} executors in total")
+    chosen = [rollup.chain_id for rollup in rollups if rollup.chain_id]
+    if len(set(chosen)) != len(chosen):
+        raise LocalError(f"--rollups {text}: duplicate chain_id")
+    free = (chain_id for chain_id in count(FIRST_CHAIN_ID) if chain_id not in chosen)
+    return tuple(
+        replace(rollup, chain_id=next(free)) if rollup.vm in ETHEREUM_VMS and not rollup.chain_id else rollup
+        for rollup in rollups
+    )
+
+
+def _parse_rollup(part: str) -> RollupConfig:
+    name, *options = part.split(":")
+    if not NAME_PATTERN.match(name):
+        raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
+    has_vm = options and not options[0].startswith(tuple(_OPTION_LIMITS))
+    vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
+    numbers = dict(_parse_option(part, option) for option in options)
+    if len(numbers) < len(options):
+        raise LocalError(f"--rollups {part}: an option is repeated")
+    config = RollupConfig(name, vm, **numbers)
+    if config.executors and vm == DATA_VM:
+        raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
+    if vm in ETHEREUM_VMS and bool(config.executors) != (vm == ANVIL_VM):
+        raise LocalError(f"--rollups {part}: use {name}:{EVM_VM} for an embedded EVM, or {name}:{ANVIL_VM}:executors=N")
+    if config.chain_id and vm not in ETHEREUM_VMS:
+        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {ANVIL_VM} have a chain_id")
+    return config
+
+
+def _parse_option(part: str, option: str) -> tuple[str, int]:
+    name, _, value = option.partition("=")
+    if name not in _OPTION_LIMITS:
+        raise LocalError(f"--rollups {part}: expected NAME[:VM][:executors=N][:chain_id=N]")
+    if not value.isdecimal() or len(value) > 20 or not 1 <= int(value) <= _OPTION_LIMITS[name]:
+        raise LocalError(f"--rollups {part}: expected {name}=N with N in 1..{_OPTION_LIMITS[name]}")
+    return name, int(value)

@@ -1,0 +1,54 @@
+"""Read the `--genesis-state ROLLUP=FILE` option, which adds entries to the initial state of a rollup.
+
+The file is a JSON object. Each value is an unsigned integer or a string of 0x-prefixed hex digits.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+import msgspec
+
+from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import is_valid_key
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, StateValue
+
+MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
+_HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")
+
+
+def read_state_files(entries: Sequence[str], rollups: Collection[str]) -> dict[str, dict[str, StateValue]]:
+    """Return the state entries for each of the named rollups, or raise `LocalError`. Later files take precedence."""
+    states: dict[str, dict[str, StateValue]] = {rollup: {} for rollup in rollups}
+    for entry in entries:
+        rollup, _, path = entry.partition("=")
+        if rollup not in states or not path:
+            raise LocalError(f"--genesis-state {entry}: expected ROLLUP=FILE with one of {', '.join(rollups)}")
+        states[rollup] |= _read_file(Path(path))
+    return states
+
+
+def _read_file(path: Path) -> dict[str, StateValue]:
+    with path.open("rb") as file:
+        data = file.read(MAX_FILE_BYTES + 1)
+    if len(data) > MAX_FILE_BYTES:
+        raise LocalError(f"{path}: file exceeds {MAX_FILE_BYTES} bytes")
+    try:
+        values = msgspec.json.decode(data, type=dict[str, object])
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise LocalError(f"{path}: expected a JSON object of keys and values: {error}") from None
+    return {key: _parse_entry(path, key, value) for key, value in values.items()}
+
+
+def _parse_entry(path: Path, key: str, value: object) -> StateValue:
+    if not is_valid_key(key):
+        raise LocalError(f"{path}: {key!r}: expected a key of 1..128 characters A-Z a-z 0-9 . _ : / -")
+    if type(value) is int and 0 <= value <= U64_MAX:
+        return value
+    if isinstance(value, str) and _HEX.fullmatch(value):
+        return bytes.fromhex(value[2:])
+    raise LocalError(f"{path}: {key}: expected an integer of 0..{U64_MAX}, or at most {MAX_VALUE_BYTES} bytes as 0x...")

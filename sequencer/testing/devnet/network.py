@@ -1,0 +1,211 @@
+"""Generate the keys and genesis of a new network, for `sequencer devnet` and `sequencer init`.
+
+Keys are random unless a seed is given. A seed also fixes the genesis time, so it reproduces the chain id.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from sequencer.api.results import DevAccount
+from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
+from sequencer.node.home.key_sets import KeySet
+from sequencer.protocol.chain.genesis import (
+    ANVIL_VM,
+    DEVELOPMENT_TIME_MS,
+    EVM_VM,
+    Genesis,
+    GenesisValidator,
+    Rollup,
+    RollupKind,
+)
+from sequencer.protocol.crypto.signatures import SCHEME
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address
+from sequencer.testing.devnet.genesis.accounts import (
+    make_accounts,
+    make_fee_balances,
+    make_rollup_state,
+    make_stake_accounts,
+)
+from sequencer.testing.devnet.genesis.allocations import allocate
+from sequencer.testing.devnet.genesis.executors import (
+    ExecutorConfig,
+    ExecutorSpec,
+    generate_executors,
+    make_default_executors,
+)
+from sequencer.testing.devnet.genesis.parameters import override_parameters
+from sequencer.testing.devnet.genesis.rollups import parse_rollups
+from sequencer.testing.devnet.genesis.state_files import read_state_files
+from sequencer.vm.builtin.assets import verify_genesis_assets
+from sequencer.vm.discovery import load_vm
+from sequencer.vm.registry import BUILTIN_VMS
+
+MAX_LOCAL_VALIDATORS = 32
+CLIENT_BLOCKING_HEIGHTS = 64
+"""An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
+L1_EPOCH_MS = 10_000
+"""The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
+DEFAULT_TIMING_VALIDATORS = 4
+"""The number of validators that can share a small machine with the default timing."""
+
+
+@dataclass(frozen=True, slots=True)
+class DevnetConfig:
+    """The options that determine a network's genesis."""
+
+    validators: int
+    rollups: str
+    """Comma-separated `NAME[:VM][:executors=N]` entries."""
+    seed: int | None
+    name: str = "devnet"
+    allocations: tuple[str, ...] = ()
+    """The `--alloc` entries, each starting with a hex address."""
+    state_files: tuple[str, ...] = ()
+    """The `--genesis-state` entries."""
+    parameters: tuple[str, ...] = ()
+    """The `--param` entries, each `NAME=VALUE`."""
+    has_public_keys: bool = True
+    """Whether EVM rollups fund anvil's accounts, whose keys everyone knows."""
+    l1: str | None = None
+    """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
+    freeze_delay: int | None = None
+    """The `--freeze-delay` option."""
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkSpec:
+    """A generated genesis and all private keys that belong to it."""
+
+    genesis: Genesis
+    keys: tuple[NodeKeys, ...]
+    """Validator keys, in genesis order."""
+    accounts: tuple[DevAccount, ...]
+    executors: tuple[ExecutorSpec, ...] = ()
+    """Executors of all external rollups, sorted by name."""
+    stake_accounts: tuple[DevAccount, ...] = ()
+    """The account that owns each validator's stake, in genesis order."""
+
+
+def generate_network(
+    config: DevnetConfig,
+    names: Sequence[str] | None = None,
+    executor_configs: Sequence[ExecutorConfig] | None = None,
+    funded: Sequence[Address] = (),
+) -> NetworkSpec:
+    """Generate a network in memory. Raise `LocalError` if the configuration is invalid.
+
+    By default, validators are named `val0`, `val1`, ... and executors are named after their rollups. The genesis
+    gives balances to the `funded` addresses as well as to the named accounts.
+    """
+    if not 1 <= config.validators <= MAX_LOCAL_VALIDATORS:
+        raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {config.validators}")
+    root = secrets.token_bytes(32) if config.seed is None else derive_secret(b"", f"seed {config.seed}")
+    names = names or [f"val{index}" for index in range(config.validators)]
+    keys = tuple(make_validator_keys(root, name) for name in names)
+    accounts = make_accounts(lambda label: derive_secret(root, label))
+    owners = make_stake_accounts(names, lambda label: derive_secret(root, label))
+    if executor_configs is None:
+        executor_configs = [
+            entry for rollup in parse_rollups(config.rollups) for entry in make_default_executors(rollup)
+        ]
+    executors = generate_executors(executor_configs, lambda label: derive_secret(root, label))
+    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
+    gateways = [make_gateway_signer(each.keys).public_key for each in executors if each.config.rollup in clients]
+    parameters = _scale_timing(config.validators)
+    if clients:
+        parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
+    if config.l1 and config.has_public_keys:
+        parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
+    genesis = Genesis(
+        name=config.name,
+        time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
+        scheme=SCHEME,
+        validators=tuple(map(_make_validator, names, keys, owners)),
+        rollups=_make_rollups(config, accounts, funded, executors),
+        fee_balances=make_fee_balances((*accounts, *owners), [*funded, *gateways]),
+        parameters=override_parameters(parameters, config.parameters),
+    )
+    if config.allocations:
+        genesis = allocate(genesis, config.allocations)
+    genesis.verify()
+    verify_genesis_assets(genesis)
+    return NetworkSpec(genesis, keys, accounts, executors, owners)
+
+
+def derive_secret(root: bytes, label: str) -> bytes:
+    """Derive a 32-byte secret from a root secret and a label."""
+    return hashlib.sha256(b"sequencer devnet\0" + root + label.encode()).digest()
+
+
+def make_full_node_keys(seed: int | None, name: str) -> NodeKeys:
+    """Generate a full node's only key, its libp2p identity."""
+    root = secrets.token_bytes(32) if seed is None else derive_secret(b"", f"seed {seed}")
+    return NodeKeys((), None, None, derive_secret(root, f"{name} open"))
+
+
+def make_validator_keys(root: bytes, name: str) -> NodeKeys:
+    """Derive a validator's first key set and its host keys from a root secret."""
+    key_set = KeySet.generate(lambda role: derive_secret(root, f"{name} {role}"))
+    votes, data, public = (derive_secret(root, f"{name} {role}") for role in VALIDATOR_HOSTS)
+    return NodeKeys((key_set,), votes, data, public)
+
+
+def _make_validator(name: str, keys: NodeKeys, account: DevAccount) -> GenesisValidator:
+    (key_set,), hosts = keys.key_sets, compute_peer_ids(keys)
+    return GenesisValidator(
+        name,
+        key_set.public_key,
+        1,
+        hosts["votes"],
+        hosts["data"],
+        hosts["open"],
+        account.address,
+        key_set.l1_address,
+        key_set.encryption_key,
+    )
+
+
+def _make_rollups(
+    network: DevnetConfig, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]
+) -> tuple[Rollup, ...]:
+    configs = parse_rollups(network.rollups)
+    overrides = read_state_files(network.state_files, [config.name for config in configs])
+    if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
+        raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
+    rollups = []
+    for number, config in enumerate(configs, 1):
+        members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == config.name)
+        if len(members) != config.executors:
+            raise LocalError(
+                f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
+            )
+        kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
+        has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM)
+        entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether)) | overrides[config.name]
+        state = tuple(sorted((key, value) for key, value in entries.items() if value))
+        plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
+        rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin))
+    return tuple(rollups)
+
+
+def _scale_timing(validators: int) -> Parameters:
+    """Return longer intervals for a larger committee, in which each validator has less CPU and more messages."""
+    defaults, scale = Parameters(), max(1, validators / DEFAULT_TIMING_VALIDATORS)
+    names = (
+        "view_timeout_base_ms",
+        "max_view_timeout_ms",
+        "pace_ms",
+        "batch_interval_ms",
+        "have_interval_ms",
+        "fetch_retry_ms",
+    )
+    scaled: dict[str, Any] = {name: int(getattr(defaults, name) * scale) for name in names}
+    return replace(defaults, **scaled)

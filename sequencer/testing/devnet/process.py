@@ -1,0 +1,295 @@
+"""Run each devnet node in a child process that stops when its parent does.
+
+Children are forked so that libp2p, which takes seconds to import, is loaded only once. Each child has its own session,
+so Ctrl-C reaches only the parent. A child stops on SIGTERM or when its stdin pipe closes, which also happens if the
+parent is killed. It prints one JSON startup report to stdout, and its stderr goes to `node.log` in its home directory.
+The parent sends fault settings through the stdin pipe (see `faults.injector`).
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+import traceback
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Literal, NoReturn
+
+import msgspec
+import psutil
+import trio
+
+from sequencer.api import methods
+from sequencer.node.signals import STOP_SIGNALS
+from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.transport import Endpoint
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.fault_types import NodeFaults
+
+LISTEN_TIMEOUT_SECONDS = 60
+READY_TIMEOUT_SECONDS = 60
+"""Time allowed for the first block once all nodes are listening."""
+STOP_TIMEOUT_SECONDS = 5
+"""Grace period between SIGTERM and SIGKILL."""
+ACKNOWLEDGEMENT_SECONDS = 5
+POLL_SECONDS = 0.1
+MAX_REPORT_BYTES = 65_536
+MAX_DESCRIPTORS = 65_536
+"""A child closes inherited file descriptors below this number."""
+LOG_FILE = "node.log"
+LOG_TAIL_LINES = 10
+CRASH_EXIT_CODE = 2
+
+
+@dataclass(slots=True)
+class NodeProcess:
+    """The parent's handle to a forked node."""
+
+    name: str
+    home: Path
+    pid: int
+    _stdin_writer: int
+    """Write end of the child's stdin pipe. Closing it stops the child."""
+    _stdout_reader: int
+    """Read end of the child's stdout pipe."""
+    rpc: str = ""
+    """The RPC URL, set by `wait_until_listening`."""
+    faults: NodeFaults = field(default_factory=NodeFaults)
+    """The latest settings that were sent to the child."""
+    _unacknowledged: int = 0
+    _exit_code: int | None = None
+
+    def __post_init__(self) -> None:
+        os.set_blocking(self._stdin_writer, False)
+        self._write_faults()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the process is still running. Reaps it if it has exited."""
+        if self._exit_code is None:
+            pid, status = os.waitpid(self.pid, os.WNOHANG)
+            if pid:
+                self._exit_code = os.waitstatus_to_exitcode(status)
+        return self._exit_code is None
+
+    @property
+    def state(self) -> Literal["running", "paused", "dead"]:
+        """The state according to the operating system, which also reflects signals that others have sent."""
+        if not self.is_running:
+            return "dead"
+        return "paused" if psutil.Process(self.pid).status() == psutil.STATUS_STOPPED else "running"
+
+    async def pause(self) -> None:
+        """Send SIGSTOP to a live process and wait until it takes effect."""
+        os.kill(self.pid, signal.SIGSTOP)
+        with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
+            while self.state == "running":  # noqa: ASYNC110 # trio cannot await a raw fork.
+                await trio.sleep(POLL_SECONDS)
+
+    async def resume(self, faults: NodeFaults) -> None:
+        """Send SIGCONT to a live process, together with the settings that it missed."""
+        self.send_faults(faults)
+        os.kill(self.pid, signal.SIGCONT)
+        await self.wait_for_acknowledgements()
+
+    def send_faults(self, faults: NodeFaults) -> None:
+        """Send a listening node its settings, unless it already has them."""
+        if faults != self.faults:
+            self.faults = faults
+            self._unacknowledged += 1
+            self._write_faults()
+
+    def _write_faults(self) -> None:
+        line, written = msgspec.json.encode(self.faults) + b"\n", 0
+        with suppress(BlockingIOError, BrokenPipeError):
+            written = os.write(self._stdin_writer, line)
+        if written < len(line):
+            self.kill()  # The child is exiting, or has hung for long enough to fill the pipe.
+
+    async def wait_for_acknowledgements(self) -> None:
+        """Wait until the node has applied its settings or has exited. A node that is too slow applies them later."""
+        with trio.move_on_after(ACKNOWLEDGEMENT_SECONDS):
+            while self._unacknowledged > 0:
+                await trio.lowlevel.wait_readable(self._stdout_reader)
+                if not (data := os.read(self._stdout_reader, MAX_REPORT_BYTES)):
+                    return
+                self._unacknowledged -= data.count(b"\n")
+
+    async def wait(self, poll_seconds: float = POLL_SECONDS) -> None:
+        """Wait for the process to exit."""
+        while self.is_running:  # noqa: ASYNC110 # trio cannot await a raw fork.
+            await trio.sleep(poll_seconds)
+
+    def describe_exit(self) -> str:
+        """Describe the exit status as a phrase that follows the node's name."""
+        if self.is_running or self._exit_code is None:
+            return "is still running"
+        if self._exit_code < 0:
+            return f"was killed by {signal.Signals(-self._exit_code).name}"
+        return f"exited with code {self._exit_code}; see {self.home / LOG_FILE}"
+
+    def kill(self) -> None:
+        """Send SIGKILL if the process is still running."""
+        if self.is_running:
+            os.kill(self.pid, signal.SIGKILL)
+
+    async def read_startup_report(self) -> dict[str, str]:
+        """Read the child's first output line. Return an empty dict if it is missing or invalid."""
+        line = b""
+        while b"\n" not in line and len(line) < MAX_REPORT_BYTES:
+            await trio.lowlevel.wait_readable(self._stdout_reader)
+            chunk = os.read(self._stdout_reader, MAX_REPORT_BYTES)
+            if not chunk:
+                break
+            line += chunk
+        return parse_report(line)
+
+    async def stop(self) -> None:
+        """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
+        if self.is_running:
+            os.kill(self.pid, signal.SIGTERM)
+            os.kill(self.pid, signal.SIGCONT)  # A paused process cannot handle SIGTERM.
+        with trio.move_on_after(STOP_TIMEOUT_SECONDS):
+            await self.wait()
+        self.kill()
+        await self.wait()
+        for descriptor in (self._stdin_writer, self._stdout_reader):
+            with suppress(OSError):
+                os.close(descriptor)
+        self._stdin_writer = self._stdout_reader = -1
+
+
+def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodeProcess:
+    """Fork a child that exits with the result of `run_node(home)`.
+
+    `run_node` must print the startup report (`rpc` on success, otherwise `error` and `message`) and must return when
+    stdin closes. Call this function outside `trio.run`, in a single-threaded process.
+    """
+    stdin, stdin_writer = os.pipe()
+    stdout_reader, stdout = os.pipe()
+    sys.stdout.flush()
+    sys.stderr.flush()
+    pid = os.fork()
+    if pid == 0:
+        _run_child(home, run_node, stdin, stdout)
+    os.close(stdin)
+    os.close(stdout)
+    return NodeProcess(name, home, pid, stdin_writer, stdout_reader)
+
+
+def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults) -> NodeProcess:
+    """Run `command` with the home as its last argument. This is slower than `fork_node`, but safe inside `trio.run`."""
+    stdin, stdin_writer = os.pipe()
+    stdout_reader, stdout = os.pipe()
+    actions = [
+        (os.POSIX_SPAWN_DUP2, stdin, 0),
+        (os.POSIX_SPAWN_DUP2, stdout, 1),
+        (os.POSIX_SPAWN_OPEN, 2, str(home / LOG_FILE), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
+    ]
+    try:
+        pid = os.posix_spawn(command[0], [*command, str(home)], os.environ, file_actions=actions, setsid=True)
+    except OSError as error:
+        os.close(stdin_writer)
+        os.close(stdout_reader)
+        raise DevnetError(f"{name} failed to start: {error}", "node_failed") from error
+    finally:
+        os.close(stdin)
+        os.close(stdout)
+    return NodeProcess(name, home, pid, stdin_writer, stdout_reader, faults=faults)
+
+
+def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: int) -> NoReturn:
+    """Detach from the parent's terminal and file descriptors, run the node and exit."""
+    status = CRASH_EXIT_CODE
+    try:
+        os.setsid()
+        for number in STOP_SIGNALS:
+            signal.signal(number, signal.SIG_DFL)  # The inherited handlers only set a flag.
+        with suppress(OSError):
+            Path("/proc/self/comm").write_text(f"seq-{home.name}")  # Names the process in `top` on Linux.
+        log = os.open(home / LOG_FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+        for descriptor, standard in ((stdin, 0), (stdout, 1), (log, 2)):
+            os.dup2(descriptor, standard)
+        os.closerange(3, MAX_DESCRIPTORS)  # Holding a sibling's stdin pipe would stop it from seeing EOF.
+        status = run_node(home)
+    except BaseException:  # noqa: BLE001 # The child must never unwind into the parent's code.
+        traceback.print_exc()
+    finally:
+        with suppress(OSError, ValueError):
+            sys.stdout.flush()
+        os._exit(status)
+
+
+async def wait_until_listening(child: NodeProcess) -> None:
+    """Wait for the startup report and set `child.rpc`. Raise `DevnetError` if the node fails to start."""
+    report: dict[str, str] = {}
+    with trio.move_on_after(LISTEN_TIMEOUT_SECONDS):
+        report = await child.read_startup_report()
+    if "rpc" not in report:
+        raise DevnetError(
+            f"{child.name} failed to start: {report.get('message') or read_log_tail(child.home)}",
+            report.get("error", "node_failed"),
+        )
+    child.rpc = report["rpc"]
+
+
+async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:
+    """Wait until every node has executed a block and has `min_peers` validator connections. Return the greatest height.
+
+    The nodes named in `byzantine` need only listen, because their peers may ban them before the first block.
+
+    Raises:
+        DevnetError: A node failed to start, exited or took too long.
+    """
+    async with trio.open_nursery() as nursery:
+        for child in children:
+            nursery.start_soon(wait_until_listening, child)
+
+    async def wait_for(child: NodeProcess) -> int:
+        async with Endpoint(child.rpc) as node:
+            while True:
+                require_running(children)
+                with suppress(UnreachableError):
+                    status = await node.request(methods.STATUS, methods.NoParams())
+                    if status.height > 0 and status.peers >= min_peers:
+                        return status.height
+                await trio.sleep(POLL_SECONDS)
+
+    with trio.move_on_after(READY_TIMEOUT_SECONDS):
+        return max([await wait_for(child) for child in children if child.name not in byzantine], default=0)
+    logs = children[0].home.parent / "*" / LOG_FILE
+    raise DevnetError(f"the network is not ready after {READY_TIMEOUT_SECONDS} s; see {logs}", "timeout")
+
+
+def require_running(children: Sequence[NodeProcess]) -> None:
+    """Raise `DevnetError` if a node has exited."""
+    for child in children:
+        if not child.is_running:
+            raise DevnetError(f"{child.name} {child.describe_exit()}; {read_log_tail(child.home)}", "node_failed")
+
+
+async def stop_nodes(children: Sequence[NodeProcess]) -> None:
+    """Stop all nodes concurrently."""
+    async with trio.open_nursery() as nursery:
+        for child in children:
+            nursery.start_soon(child.stop)
+
+
+def parse_report(line: bytes) -> dict[str, str]:
+    """Parse a startup report. Return an empty dict unless it is a JSON object."""
+    try:
+        report = json.loads(line)
+    except ValueError:
+        return {}
+    return report if isinstance(report, dict) else {}
+
+
+def read_log_tail(home: Path) -> str:
+    """Format the last lines of a node's log for an error message."""
+    log = home / LOG_FILE
+    lines = log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:] if log.exists() else []
+    return "\n".join(["last log lines:", *lines]) if lines else "its log is empty"

@@ -1,0 +1,121 @@
+"""Write and find the ready file, a JSON description of a running devnet.
+
+The supervisor writes the file once every node has executed a block. It also publishes a copy at a per-user discovery
+path, where CLI commands look for their default RPC URL. Those commands import this module, so it imports node code
+lazily.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from sequencer.node.home.home import Home
+    from sequencer.protocol.chain.genesis import Rollup
+    from sequencer.testing.devnet.process import NodeProcess
+
+
+def make_ready(
+    directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess], control: str
+) -> dict[str, object]:
+    """Build the contents of the ready file. The first node provides the default RPC URL.
+
+    `control` is the base URL of the control server.
+    """
+    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE
+
+    genesis = homes[0].genesis
+    nodes = [(home, _describe(home, child)) for home, child in zip(homes, children, strict=True)]
+    # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
+    executor_urls = {home.config.executor.rollup: str(node["rpc"]) for home, node in reversed(nodes)}
+    return {
+        "rpc": children[0].rpc,
+        "control": control,
+        "dashboard": f"{control}/dashboard",
+        "chain_id": "0x" + genesis.chain_id.hex(),
+        "genesis": str(directory / GENESIS_FILE),
+        "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
+        "validators": [node for home, node in nodes if home.keys.is_validator],
+        "executors": [
+            {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
+        ],
+        "full_nodes": [node for home, node in nodes if not home.keys.is_validator and not home.config.executor.rollup],
+        "accounts": [
+            {
+                "name": account.name,
+                "address": "0x" + account.address.hex(),
+                "key_file": str(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem"),
+            }
+            for account in homes[0].accounts or ()
+        ],
+    }
+
+
+def _describe_rollup(rollup: Rollup, rpc: str) -> dict[str, object]:
+    ethereum = {"chain_id": rollup.chain_id, "eth_rpc": f"{rpc}/evm/{rollup.name}"} if rollup.chain_id else {}
+    return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
+
+
+def _describe(home: Home, child: NodeProcess) -> dict[str, object]:
+    from sequencer.node.home.home import compute_peer_ids, get_p2p_addresses
+
+    return {
+        "name": home.config.name,
+        "peer_ids": compute_peer_ids(home.keys),
+        "p2p": {role: address.multiaddress for role, address in get_p2p_addresses(home).items()},
+        "rpc": child.rpc,
+        "pid": child.pid,
+        "home": str(home.path),
+    }
+
+
+def write_ready(path: Path, ready: Mapping[str, object]) -> None:
+    """Write the ready file atomically."""
+    partial = path.with_name(f"{path.name}.{os.getpid()}.partial")
+    partial.write_text(json.dumps(ready, indent=1) + "\n")
+    partial.replace(path)
+
+
+def get_discovery_path() -> Path:
+    """Return the path that describes the current user's most recently started devnet."""
+    runtime = os.environ.get("XDG_RUNTIME_DIR")
+    directory = Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
+    return directory / "devnet.json"
+
+
+def publish(ready: Mapping[str, object]) -> None:
+    """Write the discovery file, unless its directory is unwritable or belongs to another user."""
+    path = get_discovery_path()
+    with suppress(OSError):
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if path.parent.stat().st_uid == os.getuid():
+            write_ready(path, ready)
+
+
+def is_published(ready: Mapping[str, object]) -> bool:
+    """Return whether the discovery file has these contents."""
+    return bool(read_published() == json.loads(json.dumps(ready)))
+
+
+def unpublish(ready: Mapping[str, object]) -> None:
+    """Remove the discovery file unless a newer devnet has replaced it."""
+    if is_published(ready):
+        get_discovery_path().unlink(missing_ok=True)
+
+
+def read_published() -> dict[str, object] | None:
+    """Read the discovery file. Return None if it is missing, invalid or owned by another user."""
+    path = get_discovery_path()
+    try:
+        if path.stat().st_uid != os.getuid():
+            return None
+        ready = json.loads(path.read_text())
+    except (OSError, ValueError):
+        return None
+    return ready if isinstance(ready, dict) else None

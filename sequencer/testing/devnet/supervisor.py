@@ -1,0 +1,251 @@
+"""Monitor the node processes of a devnet from startup to shutdown.
+
+The supervisor waits for the first block, writes the ready file that describes the network, and passes blocks and node
+exits to a `Reporter` supplied by the CLI. It restarts a node only when its control server is asked to, so that users
+can observe failures.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Mapping, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import trio
+
+from sequencer.api import methods
+from sequencer.node.home.home import Home, compute_peer_ids
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.json_server import JsonRpcServer
+from sequencer.node.http.jsonrpc import Invoke
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.process import stop_on_closed_stdin
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.finality import FinalBlock
+from sequencer.testing.devnet import ready
+from sequencer.testing.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
+from sequencer.testing.devnet.dashboard import Dashboard
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.faults.controller import FaultController
+from sequencer.testing.devnet.faults.methods import invoke
+from sequencer.testing.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
+from sequencer.testing.devnet.process import (
+    LISTEN_TIMEOUT_SECONDS,
+    NodeProcess,
+    spawn_node,
+    stop_nodes,
+    wait_until_listening,
+    wait_until_ready,
+)
+
+RETRY_SECONDS = 1.0
+EXIT_POLL_SECONDS = 0.5
+MAX_REQUESTS_PER_SECOND = 3
+"""Limit on requests for the legs of bundles. Everything else in the output comes from the block stream."""
+REQUEST_TIMEOUT_SECONDS = 2.0
+CONTROL_CONFIG = RpcConfig(limits=RpcLimits(max_connections=64, max_request_seconds=2 * LISTEN_TIMEOUT_SECONDS))
+"""The control server has a free loopback port, and enough time for a request to restart a node."""
+
+
+@dataclass(slots=True)
+class Totals:
+    """The latest height, and the transaction outcomes observed since the supervisor started."""
+
+    height: int = 0
+    committed: int = 0
+    aborted: int = 0
+    inadmissible: int = 0
+
+    def add(self, summary: BlockSummary) -> None:
+        self.height = summary.height
+        self.committed += summary.committed
+        self.aborted += summary.aborted
+        self.inadmissible += summary.inadmissible
+
+
+class Reporter(Protocol):
+    """Presents devnet events to the user."""
+
+    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+        """Report the contents of the ready file and the startup time."""
+
+    def on_block(self, summary: BlockSummary) -> None: ...
+
+    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
+        """Report an unexpected exit, and whether enough validators (or executors of its rollup) remain."""
+
+    def on_fault(self, fault: Mapping[str, Any]) -> None:
+        """Report a fault, or a `restart`, `resume` or `heal`, in the form that `fault_list` uses."""
+
+    def on_relay(self, event: Mapping[str, Any]) -> None:
+        """Report a checkpoint that the relayer has posted, or its failure to do so."""
+
+    def on_stopped(self, totals: Totals) -> None: ...
+
+
+@dataclass(slots=True)
+class Supervisor:
+    """Owns the forked nodes of one devnet."""
+
+    directory: Path
+    homes: Sequence[Home]
+    children: list[NodeProcess]
+    """The latest process of each home, with the validators first."""
+    reporter: Reporter
+    ready_file: Path | None
+    started_at: float
+    """The value of `time.monotonic()` when the command started."""
+    is_resumed: bool
+    """Whether the devnet has run before, in which case its existing blocks are not reported."""
+    restart_command: Sequence[str]
+    """Runs a node when its home is appended."""
+    l1: L1Access | None = None
+    _control_url: str = ""
+    _ready: dict[str, Any] = field(default_factory=dict)
+    """Contents of the ready file, once it has been written."""
+    _totals: Totals = field(default_factory=Totals)
+    _request_times: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_REQUESTS_PER_SECOND))
+    _height: int = 0
+    """Height of the last reported block."""
+
+    async def run(self, is_stdin_watched: bool = False) -> None:
+        """Run until cancelled or, with `is_stdin_watched`, until standard input closes. Then stop every node.
+
+        Raises:
+            DevnetError: The network failed to start.
+        """
+        try:
+            byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
+            height = await wait_until_ready(self.children, byzantine=byzantine)
+            self._height = height if self.is_resumed else 0
+            genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children]
+            if self.l1 is not None and not self.is_resumed:
+                await wait_for_funds(self.l1, genesis, urls)
+            async with trio.open_nursery() as nursery:
+                start_node = partial(self._start_node, nursery)
+                faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
+                dashboard = Dashboard(genesis, self.children)
+                endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
+                server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
+                self._control_url = await server.start(nursery)
+                self._write_ready()
+                self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
+                for home, child in zip(self.homes, self.children, strict=True):
+                    nursery.start_soon(self._watch, home, child)
+                nursery.start_soon(self._follow)
+                if self.l1 is not None:
+                    nursery.start_soon(relay, self.l1, genesis, urls, self.reporter.on_relay)
+                if is_stdin_watched:
+                    nursery.start_soon(stop_on_closed_stdin, nursery.cancel_scope, lambda _: None)
+        finally:
+            with trio.CancelScope(shield=True):
+                await self._stop()
+
+    def kill(self) -> None:
+        """Kill every node immediately."""
+        for child in self.children:
+            child.kill()
+
+    def _write_ready(self) -> None:
+        is_latest_devnet = not self._ready or ready.is_published(self._ready)
+        self._ready = ready.make_ready(self.directory, self.homes, self.children, self._control_url)
+        if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
+            self._ready["l1"] = describe_l1(self.l1, config)
+        if is_latest_devnet:
+            ready.publish(self._ready)
+        if self.ready_file is not None:
+            ready.write_ready(self.ready_file, self._ready)
+
+    async def _start_node(self, nursery: trio.Nursery, index: int, faults: NodeFaults) -> None:
+        """Replace a dead node's process, and wait until it listens. Raise `DevnetError` if it fails to start."""
+        previous = self.children[index]
+        await previous.stop()
+        child = self.children[index] = spawn_node(previous.name, previous.home, self.restart_command, faults)
+        child.rpc = previous.rpc
+        try:
+            await wait_until_listening(child)
+        except BaseException:
+            child.kill()
+            with trio.CancelScope(shield=True):
+                await child.wait()
+            raise
+        nursery.start_soon(self._watch, self.homes[index], child)
+        self._write_ready()
+
+    async def _watch(self, home: Home, child: NodeProcess) -> None:
+        """Report the node's exit, unless it has been restarted already. A normal shutdown cancels this task first."""
+        await child.wait(EXIT_POLL_SECONDS)
+        if child not in self.children:
+            return
+        rollup = home.config.executor.rollup
+        remaining, has_quorum = self._check_executors(rollup) if rollup else await self._check_validators()
+        message = f"{child.describe_exit()}; {remaining} running, quorum {'intact' if has_quorum else 'lost'}"
+        self.reporter.on_node_exited(child.name, message, has_quorum)
+
+    async def _check_validators(self) -> tuple[str, bool]:
+        """Count the running members of the current committee. Those that joined later are assumed to be running."""
+        genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if child.is_running]
+        powers = {validator.open: validator.power for validator in genesis.validators}
+        if urls:
+            with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
+                async with Client(urls, genesis) as client:
+                    committee = await client.call("seq_validators", {})
+                powers = {each["open"]["peer_id"]: each["power"] for each in committee["validators"]}
+        # A validator that has returned with a new home has its old name, but other hosts.
+        nodes = zip(self.homes, self.children, strict=True)
+        stopped = {compute_peer_ids(home.keys)["open"] for home, child in nodes if not child.is_running}
+        running = [power for peer_id, power in powers.items() if peer_id not in stopped]
+        return f"{len(running)} of {len(powers)} validators", 3 * sum(running) > 2 * sum(powers.values())
+
+    def _check_executors(self, name: str) -> tuple[str, bool]:
+        rollup = self.homes[0].genesis.get_rollup_by_name(name)
+        nodes = zip(self.homes, self.children, strict=True)
+        count = sum(child.is_running for home, child in nodes if home.config.executor.rollup == name)
+        return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
+
+    async def _follow(self) -> None:
+        """Report each certified block once. The SDK switches nodes when one fails."""
+        genesis = self.homes[0].genesis
+        summarizer = BlockSummarizer({rollup.id: rollup.name for rollup in genesis.rollups})
+        async with Client([child.rpc for child in self.children], genesis) as client:
+            while True:
+                try:
+                    async with aclosing(client.follow_final(self._height + 1)) as blocks:
+                        async for block in blocks:
+                            self._report_block(summarizer.summarize(block, await self._fetch_legs(client, block)))
+                except SequencerError as error:
+                    oldest = error.data.get("oldest_height") if isinstance(error, ResponseError) else None
+                    if isinstance(oldest, int) and oldest > self._height + 1:
+                        self._height = oldest - 1  # The nodes have pruned the blocks in between.
+                    else:
+                        await trio.sleep(RETRY_SECONDS)
+
+    async def _fetch_legs(self, client: Client, block: FinalBlock) -> Mapping[RollupId, Sequence[bytes]]:
+        """Return the leaves that describe a block's bundles, or nothing if the network is busy."""
+        now, times = trio.current_time(), self._request_times
+        if has_bundles_to_describe(block) and (len(times) < MAX_REQUESTS_PER_SECOND or now - times[0] >= 1):
+            times.append(now)
+            with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
+                response = await client.request(methods.GET_BLOCK, methods.BlockParams(block.height))
+                return {entry.id: entry.leaves for entry in response.rollups if entry.id != SYSTEM_NAMESPACE}
+            client.switch_endpoint()
+        return {}
+
+    def _report_block(self, summary: BlockSummary) -> None:
+        self._height = summary.height
+        self._totals.add(summary)
+        self.reporter.on_block(summary)
+
+    async def _stop(self) -> None:
+        await stop_nodes(self.children)
+        if self._ready:
+            ready.unpublish(self._ready)
+            self.reporter.on_stopped(self._totals)

@@ -1,0 +1,158 @@
+"""Check and count the outcomes of the load generator's transactions.
+
+A transaction counts as final only when a verified block contains its outcome. All counts are weighted, so a transaction
+with 120 data entries counts 120 times. Times are seconds on the caller's clock.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+
+from msgspec import Struct
+
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.finality import FinalBlock
+from sequencer.testing.load.traffic import LoadTx
+
+MAX_MISMATCHES = 10
+_DECIDED = (Status.COMMIT, Status.ABORT)
+
+
+@dataclass(slots=True)
+class LoadReport:
+    """The results of the transactions that were scheduled at `rate` during `seconds` from `started_at`."""
+
+    rate: float
+    seconds: float
+    started_at: float = 0.0
+    sent: int = 0
+    final: int = 0
+    """Transactions with a verified outcome, whether commit or abort."""
+    final_in_time: int = 0
+    """The part of `final` that was verified before the sending period ended."""
+    rejections: Counter[str] = field(default_factory=Counter)
+    """Transactions that no node accepted, by reason."""
+    ordered: int = 0
+    """Occurrences of the transactions in blocks, including duplicates."""
+    duplicates: int = 0
+    latencies_ms: Counter[float] = field(default_factory=Counter)
+    """A histogram with a resolution of 0.1 ms."""
+    mismatches: list[str] = field(default_factory=list)
+    """Descriptions of the first few transactions whose outcome was unexpected or could not be checked."""
+
+    @property
+    def rejected(self) -> int:
+        return self.rejections.total()
+
+    @property
+    def unknown(self) -> int:
+        """Transactions that are neither final nor rejected."""
+        return self.sent - self.final - self.rejected
+
+    @property
+    def final_per_s(self) -> float:
+        """The throughput. It excludes the backlog that became final after the sending period."""
+        return round(self.final_in_time / self.seconds, 1)
+
+    @property
+    def duplicates_pct(self) -> float:
+        """The percentage of the ordered transactions that had been ordered before."""
+        return round(100 * self.duplicates / self.ordered, 2) if self.ordered else 0.0
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether every transaction was rejected or had the expected outcome."""
+        return self.unknown == 0 and not self.mismatches
+
+    def get_latency_ms(self, percentile: int) -> float | None:
+        """Return a nearest-rank percentile over all final transactions, or None if there are none."""
+        rank = self.latencies_ms.total() * percentile / 100
+        for latency, count in sorted(self.latencies_ms.items()):
+            rank -= count
+            if rank <= 0:
+                return latency
+        return None
+
+    def add_mismatch(self, tx_id: Digest, problem: str) -> None:
+        if len(self.mismatches) < MAX_MISMATCHES:
+            self.mismatches.append(f"0x{tx_id.hex()} {problem}".rstrip())
+
+    def to_json(self) -> dict[str, object]:
+        return {
+            "rate": self.rate,
+            "seconds": self.seconds,
+            "sent": self.sent,
+            "final": self.final,
+            "rejected": self.rejected,
+            "unknown": self.unknown,
+            "final_per_s": self.final_per_s,
+            "p50_ms": self.get_latency_ms(50),
+            "p99_ms": self.get_latency_ms(99),
+            "duplicates_pct": self.duplicates_pct,
+            "rejections": dict(self.rejections),
+        }
+
+
+class _Record(Struct, gc=False):
+    report: LoadReport
+    scheduled_at: float
+    weight: int
+    expected: Status
+    is_rejected: bool = False
+    is_ordered: bool = False
+    status: Status | None = None
+
+
+class TxTracker:
+    """Follows transactions by id and adds their results to the report under which they were sent."""
+
+    def __init__(self) -> None:
+        self._records: dict[Digest, _Record] = {}
+        self.height = 0
+        """The height of the latest verified block."""
+
+    def on_sent(self, tx: LoadTx, report: LoadReport, scheduled_at: float) -> None:
+        """Count a new transaction, or a rejected one that fills another slot of the schedule."""
+        record = _Record(report, scheduled_at, tx.weight, tx.expected)
+        if previous := self._records.get(tx.id):
+            record.is_ordered, record.status = previous.is_ordered, previous.status
+        self._records[tx.id] = record
+        report.sent += tx.weight
+
+    def on_rejected(self, tx: LoadTx, reason: str) -> None:
+        record = self._records[tx.id]
+        record.is_rejected = True
+        record.report.rejections[reason] += tx.weight
+
+    def on_block(self, block: FinalBlock, now: float) -> None:
+        """Record the outcomes and duplicates in a verified block."""
+        self.height = block.height
+        for transaction in block.transactions:
+            record = self._records.get(transaction.item_id)
+            if record is None:
+                continue
+            report, status = record.report, transaction.status
+            if transaction.index is not None:
+                report.ordered += record.weight
+                report.duplicates += record.weight * record.is_ordered
+                record.is_ordered = True
+            if status not in _DECIDED:
+                continue
+            if record.is_rejected or record.status is not None:
+                problem = "although it was rejected" if record.is_rejected else "twice"
+                report.add_mismatch(transaction.item_id, f"was executed {problem}")
+                continue
+            record.status = status
+            report.final += record.weight
+            if now <= report.started_at + report.seconds:
+                report.final_in_time += record.weight
+            report.latencies_ms[round((now - record.scheduled_at) * 10_000) / 10] += record.weight
+            if status is not record.expected:
+                report.add_mismatch(transaction.item_id, f"became {status.name} {transaction.reason}")
+
+    def get_status(self, tx_id: Digest) -> Status | None:
+        """Return the verified outcome of a transaction, if it has one."""
+        record = self._records.get(tx_id)
+        return record.status if record else None

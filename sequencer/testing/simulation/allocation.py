@@ -1,0 +1,82 @@
+"""The accounts, rollups and liquidity pool in the genesis of a simulated network."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+
+from sequencer.protocol.chain.genesis import DATA_VM, Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.primitives import Address, RollupId, Signature
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
+from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
+
+ACCOUNTS = 8
+"""The number of client accounts. The last one has no fee balance."""
+CANDIDATE_COUNT = 2
+"""The number of full nodes in a run with epochs. They can become validators."""
+FEE_BALANCE = 10**9
+BALANCE = 10**9
+"""Each account's initial balance of each asset on each rollup that has balances."""
+RESERVE = 10**10
+"""The pool's initial reserve of each asset."""
+MIX = Mix(bundles=40, invalid=10, aborting=8, hot=10, payments=4)
+"""The share of aborting legs is low because one such leg aborts its whole bundle."""
+EXTERNAL_ROLLUP: RollupId = 4
+"""The external rollup with three executors, which are the ones that may be Byzantine."""
+DATA_ROLLUP: RollupId = 6
+ROLLUPS = ((1, "alpha", "transfer", 0), (2, "beta", "amm", 0), (3, "gamma", "key_value", 0))
+"""The id, name, VM and number of executors of the rollups in every run."""
+EXTRA_ROLLUPS = ((EXTERNAL_ROLLUP, "delta", "transfer", 3), (5, "epsilon", "amm", 1), (DATA_ROLLUP, "feed", DATA_VM, 0))
+"""The rollups that a run with external rollups adds."""
+EXECUTOR_COUNT = sum(executors for *_, executors in EXTRA_ROLLUPS)
+
+
+class GenesisAllocation:
+    """The clients' keys, their fee balances and the initial state of each rollup."""
+
+    def __init__(self, scheme: SimulatedScheme, accounts: int = ACCOUNTS, has_external: bool = False) -> None:
+        signers = [scheme.make_signer(f"account{index}") for index in range(accounts)]
+        self._signers: dict[Address, SimulatedSigner] = {signer.public_key: signer for signer in signers}
+        self.accounts: tuple[Address, ...] = tuple(self._signers)
+        self.fee_balances = tuple(sorted((account, FEE_BALANCE) for account in self.accounts[:-1]))
+        rollups = (*ROLLUPS, *EXTRA_ROLLUPS) if has_external else ROLLUPS
+        self.rollups = tuple(self._make_rollup(scheme, *rollup) for rollup in rollups)
+
+    def _make_rollup(self, scheme: SimulatedScheme, rollup: RollupId, name: str, vm: str, executors: int) -> Rollup:
+        names = (f"{name}-{index}" for index in range(executors))
+        members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key) for each in names)
+        kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
+        return Rollup(rollup, name, vm, kind, tuple(sorted(self._make_state(vm))), members)
+
+    def make_workload(self, genesis: Genesis, rng: random.Random) -> Workload:
+        """Return a generator of random transactions between these accounts."""
+        return Workload(genesis, self.accounts, self.sign, rng, MIX)
+
+    def get_conserved(self) -> list[tuple[RollupId, str, tuple[str, ...], int]]:
+        """Return (rollup, asset, keys, total) tuples: the keys that can hold the asset, and their initial sum (A20)."""
+        return [
+            (rollup.id, asset, keys, total)
+            for rollup in self.rollups
+            for asset in ASSETS
+            for keys, total in [self._sum_asset(rollup, asset)]
+            if keys
+        ]
+
+    def sign(self, address: Address, message: bytes) -> Signature:
+        """Return an account's signature."""
+        return self._signers[address].sign(message)
+
+    def _make_state(self, vm: str) -> Iterator[tuple[str, int]]:
+        if vm in ("transfer", "amm"):
+            for account in self.accounts:
+                yield from ((f"balance/{asset}/{account.hex()}", BALANCE) for asset in ASSETS)
+        if vm == "amm":
+            yield from ((f"pool/{'-'.join(sorted(ASSETS))}/{asset}", RESERVE) for asset in ASSETS)
+
+    def _sum_asset(self, rollup: Rollup, asset: str) -> tuple[tuple[str, ...], int]:
+        entries = [
+            (key, value)
+            for key, value in rollup.state
+            if isinstance(value, int) and (key.startswith(f"balance/{asset}/") or key.endswith(f"/{asset}"))
+        ]
+        return tuple(key for key, _ in entries), sum(value for _, value in entries)

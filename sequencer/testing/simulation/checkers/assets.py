@@ -1,0 +1,66 @@
+"""Check that assets are conserved and that no rollup exports more than it holds (A20, I17)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.items.bundle import Bundle, Leg
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.allocation import GenesisAllocation
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.log import LogObserver
+
+
+class AssetChecker(LogObserver):
+    """Keeps its own ledger of committed burns, mints and messages. It never reads the product's reserves."""
+
+    def __init__(
+        self, history: RunHistory, allocation: GenesisAllocation, check: Callable[[bytes], CheckedItem]
+    ) -> None:
+        super().__init__(history, check)
+        self._conserved = allocation.get_conserved()
+        self._held = Counter({(rollup, asset): total for rollup, asset, _, total in self._conserved})
+        self._in_outbox: Counter[tuple[RollupId, str]] = Counter()
+        """The part of `_held` that has been sent but not yet delivered."""
+
+    def on_block(self, block: ExecutedBlock) -> None:
+        for decision in block.decisions:
+            item = self._ordered.get(decision.item_id) if decision.status is Status.COMMIT else None
+            if isinstance(item, CrossRollupMessage):
+                if not item.is_deposit:
+                    self._held[item.source, item.asset] -= item.amount
+                    self._in_outbox[item.source, item.asset] -= item.amount
+                self._held[item.destination, item.asset] += item.amount
+            elif isinstance(item, Bundle):
+                for leg in item.legs:
+                    self._apply_leg(leg)
+            if min(self._held.values()) < 0:
+                (rollup, asset), amount = self._held.most_common()[-1]
+                detail = f"rollup {rollup} exported {-amount} {asset} more than it held"
+                self._history.report_shared("I17", self._height, detail)
+                return
+
+    def _apply_leg(self, leg: Leg) -> None:
+        for operation in leg.operations:
+            match operation.name, operation.arguments:
+                case "burn", (str(asset), int(amount)):
+                    self._held[leg.rollup, asset] -= amount
+                case "mint", (str(asset), _, int(amount)):
+                    self._held[leg.rollup, asset] += amount
+                case "send", (_, str(asset), _, int(amount)):
+                    self._in_outbox[leg.rollup, asset] += amount
+
+    def check_balances(self, engine: ExecutionEngine) -> None:
+        """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
+        for rollup, asset, keys, _ in self._conserved:
+            if rollup in engine.local_rollups:
+                total = self._held[rollup, asset] - self._in_outbox[rollup, asset]
+                if sum(int(engine.get_state_value(rollup, key) or 0) for key in keys) != total:
+                    detail = f"supply of {asset} on rollup {rollup} is not {total}"
+                    self._history.report_shared("A20", engine.height, detail)

@@ -1,0 +1,40 @@
+"""Check that no in-memory table of a replica exceeds its declared bound (I11).
+
+The simulator polls the tables periodically, and the flood tests poll them after every message.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from sequencer.protocol.primitives import TableBounds
+from sequencer.testing.simulation.checkers.history import RunHistory
+
+if TYPE_CHECKING:
+    from sequencer.testing.simulation.runtime.node import SimulatedNode
+
+
+class BoundsChecker:
+    """Compares table sizes with their bounds and records the high-water marks (I11)."""
+
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self.largest: TableBounds = defaultdict(lambda: (0, 1))
+        """Per table name: the (size, bound) pair with the highest utilization so far."""
+
+    def check(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Check the tables of every running replica."""
+        for node in nodes:
+            if node.replica is not None and node.is_running:
+                self.check_tables(node.index, node.replica.get_bounds(node.get_instant()))
+
+    def check_tables(self, node: int, bounds: TableBounds) -> None:
+        """Check one replica's tables, given as a map from name to (size, bound)."""
+        for name, (size, bound) in bounds.items():
+            if size > bound:
+                self._history.report("I11", size, node, f"table {name} has size {size}, limit {bound}")
+            seen, limit = self.largest[name]
+            if size * limit >= seen * bound:
+                self.largest[name] = (size, bound)

@@ -1,0 +1,217 @@
+"""Check that execution is deterministic, matches the reference interpreter and is atomic across rollups.
+
+The workload makes a bundle write a unique marker key on each rollup that it touches, so a partial commit is visible in
+the state.
+
+A bundle is an atomic cross-rollup transaction. A commitment holds the Merkle roots that result from executing a block.
+The reference interpreter is an independent, simple implementation of execution.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from sequencer.execution.staking.ledger import read_amount, read_stake
+from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.assets import AssetChecker
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.log_fuzzer.checks import find_markers
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Observer
+
+if TYPE_CHECKING:
+    from sequencer.execution.engine.engine import ExecutionEngine
+    from sequencer.testing.simulation.runtime.node import SimulatedNode
+
+
+_RULE_BY_REASON = {"DEP:": "A16", "ACCESS@": "A7", "SEQUENCE_": "A6", "UNFUNDED": "A17"}
+"""Attributes a wrong result to a rule, by a substring of its actual or expected reason."""
+
+
+class ExecutionChecker(Observer):
+    """Checks that all nodes get the reference interpreter's results and decide each bundle once (E2, A6, A8)."""
+
+    def __init__(
+        self, history: RunHistory, reference: ReferenceInterpreter, check: Callable[[bytes], CheckedItem]
+    ) -> None:
+        self._history = history
+        self._reference = reference
+        self._check_item = check
+        self._height = 0
+        self._executed: dict[Height, ExecutedBlock] = {}
+        self._decided: dict[Digest, Height] = {}
+        self.counts: Counter[str] = Counter()
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        height = block.header.height
+        first = self._executed.setdefault(height, block)
+        if first.commitment.digest != block.commitment.digest:
+            self._history.report("E2", height, node.index, "commitment differs from another node's")
+        if first.results != block.results:
+            self._history.report("A8", height, node.index, "results differ from another node's")
+        if first is block:
+            self._check_first(block)
+
+    def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
+        executed = self._executed.get(header.height)
+        if executed is None or executed.commitment != commitment:
+            self._history.report("R2", header.height, node.index, "installed a snapshot with an unknown commitment")
+
+    def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
+        executed = self._executed.get(certificate.height)
+        if executed is None or executed.commitment.digest != certificate.digest:
+            self._history.report("E2", certificate.height, node.index, "certified an unknown commitment")
+
+    def _check_first(self, block: ExecutedBlock) -> None:
+        height = block.header.height
+        finalized = self._history.log.get(height)
+        if finalized is None or finalized.header.digest != block.header.digest:
+            self._history.report_shared("O1", height, "executed a block that was not delivered")
+            return
+        if height != self._height + 1:
+            self._history.report_shared("O1", height, f"executed after height {self._height}")
+            return
+        self._height = height
+        self._check_commitment(block)
+        items = [(item, self._check_item(item)) for item in self._history.get_items(height)]
+        expected = self._reference.apply(finalized.header, items, finalized.shares)
+        for decision in block.decisions:
+            self._count(decision.item_id, height)
+        if block.results != expected:
+            rule, detail = _describe_difference(block.results, expected)
+            self._history.report_shared(rule, height, detail)
+        elif [decision[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
+            self._history.report_shared("A8", height, "decisions differ from the reference interpreter's")
+        elif block.commitment.claims_root != self._reference.claims_root:
+            self._history.report_shared("S2", height, "claims differ from the reference interpreter's")
+
+    def _check_commitment(self, block: ExecutedBlock) -> None:
+        """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
+        commitment, header = block.commitment, block.header
+        named = (commitment.height, commitment.block_digest, commitment.time_ms, commitment.epoch)
+        if named != (header.height, header.digest, header.time_ms, header.epoch):
+            self._history.report_shared("E2", header.height, "commitment does not match its block header")
+        before = self._executed.get(header.height - 1)
+        if before is not None and commitment.parent != before.commitment.digest:
+            self._history.report_shared("E2", header.height, "commitment does not link to the previous one")
+
+    def _count(self, item_id: Digest, height: Height) -> None:
+        if item_id in self._decided:
+            self._history.report_shared("A6", height, f"already decided at height {self._decided[item_id]}")
+        self._decided[item_id] = height
+        self.counts["final"] += 1
+
+    def get_blocks(self) -> list[ExecutedBlock]:
+        """Return the executed blocks by height."""
+        return [self._executed[height] for height in sorted(self._executed)]
+
+    def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Compare every key of the reference state with each up-to-date node (A11)."""
+        for node in nodes:
+            engine = None if node.replica is None else node.replica.engine
+            if engine is not None and engine.height == self._height:
+                self._compare_states(node.index, engine)
+
+    def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
+        for rollup in sorted(self._history.genesis.item_rules.embedded_rollups):
+            for key, value in self._reference.get_state(rollup, None).items():
+                if engine.get_state_value(rollup, key) != value:
+                    self._history.report("A11", engine.height, node, f"{key} of rollup {rollup} differs")
+                    return
+
+
+class AtomicityChecker(Observer):
+    """Checks that a bundle applies on all its rollups or none, and that assets and fees add up (A11, A17, A20)."""
+
+    def __init__(
+        self,
+        history: RunHistory,
+        assets: AssetChecker,
+        bundles: Mapping[Digest, Bundle],
+        get_marker: Callable[[Digest], str | None],
+        counts: Counter[str],
+    ) -> None:
+        self._history = history
+        self._assets = assets
+        self._bundles = bundles
+        self._get_marker = get_marker
+        self._counts = counts
+        self._height = 0
+        genesis = history.genesis
+        self._initial_fee_total = sum(amount for _, amount in genesis.fee_balances)
+        self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
+        self._accounts = {*dict(genesis.fee_balances), *(each.account for each in genesis.committee.validators)}
+        self._fees: dict[Digest, int] = {}
+        """The fee that each item has burned or, while it is pending, reserved."""
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        height = block.header.height
+        if height == self._height + 1:
+            self._height = height
+            self._fees.update((result.item_id, result.fee) for result in block.results if result.fee)
+            self._fees.update((decision.item_id, decision.fee) for decision in block.decisions)
+            self._count_bundles(block)
+            if node.replica is not None and node.replica.engine.height == height:
+                self._check_results(node.replica.engine, block)
+                if block.results:  # Skipping empty blocks saves time, and the next check would still find an error.
+                    self._check_sums(node.replica.engine)
+
+    def _count_bundles(self, block: ExecutedBlock) -> None:
+        for result in block.decisions:
+            bundle = self._bundles.get(result.item_id)
+            if bundle is not None and len(bundle.legs) > 1:
+                name = "bundles_committed" if result.status is Status.COMMIT else "bundles_aborted"
+                self._counts[name] += 1
+
+    def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
+        for result in block.decisions:
+            marker = self._get_marker(result.item_id)
+            if marker is None:
+                continue
+            rollups = [
+                rollup for rollup, _ in find_markers(self._bundles[result.item_id]) if rollup in engine.local_rollups
+            ]
+            marked = [engine.get_state_value(rollup, marker) is not None for rollup in rollups]
+            if marked != [result.status is Status.COMMIT] * len(marked):
+                self._history.report_shared("A11", engine.height, f"{result.status.name} with markers {marked}")
+
+    def _check_sums(self, engine: ExecutionEngine) -> None:
+        self._assets.check_balances(engine)
+        read = engine.get_system_value
+        slashings = read_slashings(read, 0, read_amount(read, SLASHINGS_KEY))
+        accounts = self._accounts.union(each.accuser for each in slashings)
+        stakes = (read_stake(read, account) for account in accounts)
+        fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
+        fee_total += sum(each.amount - each.reward for each in slashings)
+        if fee_total + sum(self._fees.values()) != self._initial_fee_total:
+            self._history.report_shared("A17", engine.height, "fee balances, stakes and burned fees do not add up")
+
+    def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Check the asset and fee totals on each up-to-date node."""
+        for node in nodes:
+            if node.replica is not None and node.replica.engine.height == self._height:
+                self._check_sums(node.replica.engine)
+
+
+def _describe_difference(actual: Sequence[ItemResult], expected: Sequence[ItemResult]) -> tuple[str, str]:
+    """Return the rule that the first wrong result breaks, and a description of the difference."""
+    for index, (left, right) in enumerate(zip(actual, expected, strict=False)):
+        if left != right:
+            reasons = (left.reason, right.reason)
+            rule = next(
+                (rule for substring, rule in _RULE_BY_REASON.items() if any(substring in r for r in reasons)), "A8"
+            )
+            return (
+                rule,
+                f"item {index} is {left.status.name} {left.reason}, should be {right.status.name} {right.reason}",
+            )
+    return "A8", f"{len(actual)} results instead of {len(expected)}"

@@ -1,0 +1,44 @@
+"""A base class for checkers that derive their expectations from the ordered log, without the reference interpreter."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.inbox import Deposit, ListedEntry
+from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+
+
+class LogObserver(Observer, ABC):
+    """Calls `on_block` once for each height, when the first validator has executed it."""
+
+    def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
+        self._history = history
+        self._check_item = check
+        self._height = 0
+        self._ordered: dict[Digest, Bundle | CrossRollupMessage] = {}
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        if block.header.height != self._height + 1 or block.header.height not in self._history.log:
+            return
+        self._height += 1
+        items = list(map(self._check_item, (*block.plaintexts, *self._history.get_items(self._height))))
+        items += [entry for item in items if isinstance(item, CertifiedSegment) for _, entry in item.items]
+        for item in items:
+            if isinstance(item, SignedBundle):
+                self._ordered[item.id] = item.bundle
+            elif isinstance(item, MessageDelivery):
+                self._ordered[item.message.id] = item.message
+            elif isinstance(item, ListedEntry) and isinstance(item.entry, Deposit):
+                self._ordered[item.id] = item.entry.to_message(item.index)
+        self.on_block(block)
+
+    @abstractmethod
+    def on_block(self, block: ExecutedBlock) -> None:
+        """Check the next block. Its bundles and messages are already in `_ordered`."""

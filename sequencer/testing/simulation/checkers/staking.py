@@ -1,0 +1,63 @@
+"""Check that the stakes elect the committees, and that exactly the equivocators are slashed (I20, I24)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import pairwise
+
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.evidence import EvidenceChecker
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+
+SLASHED_WITHIN_US = 15 * SECOND
+"""At the end of a run, every equivocation that has been proven for this long must have been punished."""
+
+
+class StakingChecker(Observer):
+    """Compares each closing block's result with the reference interpreter, which must have applied the block first."""
+
+    def __init__(self, history: RunHistory, reference: ReferenceInterpreter, evidence: EvidenceChecker) -> None:
+        self._history = history
+        self._reference = reference
+        self._evidence = evidence
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        header, reference = block.header, self._reference
+        if not header.is_closing or header.height != reference.height:
+            return
+        digests = {self._history.epochs[header.epoch + 1].committee.digest, block.commitment.next_validators_hash}
+        if digests != {reference.epochs.committees[header.epoch + 1].digest}:
+            self._history.report_shared("I20", header.epoch + 1, "the committee is not the one that the stakes elect")
+        members = [each.account for each in reference.epochs.committees[header.epoch + 2].validators]
+        if not self._list_slashed().isdisjoint(members) and not self._history.is_beyond_fault_power:
+            self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected")
+
+    def check_end(self) -> None:
+        """Check that slashing has hit every proven equivocator and no correct validator (I24)."""
+        history, slashed = self._history, self._list_slashed()
+        epochs = history.epochs.values()
+        faulty = {epoch.node_committee.validators[index].account for epoch in epochs for index in epoch.faulty}
+        for account in sorted(slashed - faulty):
+            history.report_shared("I24", 0, f"the correct validator {account.hex()[:8]} was slashed")
+        for account, proven_us in self._evidence.equivocators.items():
+            if account not in slashed and history.now_us > proven_us + SLASHED_WITHIN_US:
+                detail = f"validator {account.hex()[:8]} was proven to equivocate at {proven_us // 1_000} ms"
+                history.report_shared("I24", 0, f"{detail}, but it was not slashed")
+
+    def _list_slashed(self) -> set[Address]:
+        return {account for account, stake in self._reference.staking.stakes.items() if stake.is_slashed}
+
+    def count_changes(self) -> Counter[str]:
+        """Return how often validators joined, left, changed their keys or hosts, and were slashed."""
+        counts = Counter(validator_slashed=len(self._list_slashed()))
+        epochs = self._history.epochs.values()
+        for old, new in pairwise({each.account: each for each in epoch.committee.validators} for epoch in epochs):
+            counts.update(validator_joined=len(new.keys() - old.keys()), validator_left=len(old.keys() - new.keys()))
+            for account in old.keys() & new.keys():
+                if old[account].public_key != new[account].public_key:
+                    counts["keys_rotated" if old[account].id == new[account].id else "hosts_replaced"] += 1
+        return counts

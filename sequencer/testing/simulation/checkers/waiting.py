@@ -1,0 +1,82 @@
+"""Check that an item waits only for related items, and only until their deadlines (I18).
+
+Two items are related if one writes a key that the other declares, or if the later one names the other as a dependency.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.reference import translate
+from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.entry import Access
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.types import bundle as spec_bundle
+from sequencer_spec.types import genesis as spec_genesis
+
+
+class _Wait(NamedTuple):
+    access: dict[RollupId, Access]
+    causes: frozenset[Digest]
+    """The bundles on external rollups that the item may be waiting for, directly or not. It may be one of them."""
+
+
+class WaitChecker(LogObserver):
+    """Traces every pending item back to an undecided bundle on an external rollup, which has a deadline."""
+
+    def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
+        super().__init__(history, check)
+        genesis = history.genesis
+        self._rollups = RollupTable.from_genesis(translate(genesis, spec_genesis.Genesis))
+        self._max_blocked = max(genesis.parameters.max_blocking_heights, genesis.item_rules.min_decide_within)
+        self._waits: dict[Digest, _Wait] = {}
+        self._undecided: set[Digest] = set()
+        self._deadlines: dict[Digest, Height] = {}
+
+    def on_block(self, block: ExecutedBlock) -> None:
+        for result in block.results:
+            if result.status is Status.PENDING:
+                self._add(self._ordered[result.item_id])
+        self._undecided -= {decision.item_id for decision in block.decisions}
+        self._waits = {item_id: wait for item_id, wait in self._waits.items() if wait.causes & self._undecided}
+        for item_id in sorted(self._undecided):
+            if item_id not in self._waits:
+                self._report(item_id, "waits although no related bundle does")
+            elif item_id in self._deadlines and self._deadlines[item_id] <= self._height:
+                self._report(item_id, "outlived its deadline")
+
+    def _add(self, item: Bundle | CrossRollupMessage) -> None:
+        causes: set[Digest] = set()
+        if isinstance(item, Bundle):
+            access, deps = read_access(translate(item, spec_bundle.Bundle), self._rollups), item.deps
+            if item.decide_within:
+                causes.add(item.id)
+                self._deadlines[item.id] = self._height + item.decide_within
+            elif item.no_wait:
+                self._report(item.id, "waits despite no_wait")
+            elif not deps:
+                self._deadlines[item.id] = self._height + self._max_blocked
+        else:
+            access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
+        for other, wait in self._waits.items():
+            shared = access.keys() & wait.access.keys()
+            if other in deps or any(_conflicts(access[rollup], wait.access[rollup]) for rollup in shared):
+                causes |= wait.causes
+        self._waits[item.id] = _Wait(access, frozenset(causes))
+        self._undecided.add(item.id)
+
+    def _report(self, item_id: Digest, detail: str) -> None:
+        self._history.report_shared("I18", self._height, f"item {item_id.hex()[:8]} {detail}")
+
+
+def _conflicts(left: Access, right: Access) -> bool:
+    return left is None or right is None or any(left[key] or right[key] for key in left.keys() & right.keys())

@@ -1,0 +1,158 @@
+"""Simulated executors: an honest one, and those that are faulty for a whole run.
+
+Each runs the product's replica, which follows the validators by block sync. A Byzantine executor rewrites or delays the
+replica's votes. A forgery depends only on the genuine attestation, so colluding executors sign the same one.
+"""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from typing import ClassVar
+
+from sequencer.protocol.host.effects import PublishExecutorVotes, PublishItems, StoreExecution
+from sequencer.protocol.host.events import Event
+from sequencer.protocol.items.attestation import Attestation, ExecutorVote, RootAttestation, Verdict, VerdictAttestation
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.primitives import Height
+from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.byzantine.faulty_executor import falsify, falsify_votes
+from sequencer.testing.simulation.executors.workload import OVERDRAFTS
+from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US
+from sequencer.testing.simulation.workload import ASSETS
+
+
+class Executor(SimulatedNode):
+    """An honest executor."""
+
+    forges: ClassVar[bool] = False
+    """Whether the executor signs false attestations."""
+
+    def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
+        super().__init__(environment, config, index, wall_offset_ms)
+        assert config.executor is not None
+        self.identity = config.executor
+        self.deviations = 0
+        """How often the executor departed from the protocol."""
+
+
+class DeadExecutor(Executor):
+    """Stops for good at a random time."""
+
+    def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
+        super().__init__(environment, config, index, wall_offset_ms)
+        self._death_us = self._rng.randrange(HEAL_US)
+
+    def boot(self) -> None:
+        if self._scheduler.now_us <= self._death_us:
+            super().boot()
+        else:
+            self.deviations = 1
+
+    def handle(self, event: Event) -> None:
+        if self._scheduler.now_us <= self._death_us:
+            super().handle(event)
+        else:
+            self.deviations = 1
+
+
+class LyingExecutor(Executor):
+    """Falsifies every attestation, like the faulty executor of a devnet."""
+
+    forges = True
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        """Return the attestation to sign in place of a genuine one."""
+        return falsify(attestation)
+
+    def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+        votes = falsify_votes(self.config.genesis.chain_id, self.identity, effect.votes, self.forge)
+        self.deviations += votes != effect.votes
+        super()._on_publish_votes(PublishExecutorVotes(votes))
+
+
+class BurnForger(LyingExecutor):
+    """Approves burns that the signer cannot afford, so that another rollup mints the amount."""
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        if not isinstance(attestation, VerdictAttestation) or attestation.verdict is Verdict.YES:
+            return attestation
+        assert self.replica is not None
+        pending = self.replica.engine.get_pending(attestation.bundle_id)
+        legs = () if pending is None or pending.bundle is None else pending.bundle.legs
+        burns = (operation for leg in legs for operation in leg.operations if operation.name == "burn")
+        return falsify(attestation) if any(burn.arguments[-1] in OVERDRAFTS for burn in burns) else attestation
+
+
+class OutputForger(LyingExecutor):
+    """Alters the outputs that legs on other rollups read."""
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        if not isinstance(attestation, VerdictAttestation):
+            return attestation
+        return replace(attestation, outputs=tuple((leg, name, value ^ 1) for leg, name, value in attestation.outputs))
+
+
+class OutboxForger(LyingExecutor):
+    """Certifies an outbox with a message that nobody sent, and then gossips its delivery."""
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        if not isinstance(attestation, RootAttestation):
+            return attestation
+        delivery = self._invent_delivery(attestation.height)
+        root = delivery.path.compute_root(delivery.message.to_bytes())
+        assert root is not None
+        return replace(attestation, outbox_root=root)
+
+    def _invent_delivery(self, height: Height) -> MessageDelivery:
+        genesis, rng = self.config.genesis, random.Random(f"{self._environment.seed}/outbox/{height}")
+        thief, destination = genesis.fee_balances[0][0], genesis.rollups[0].id
+        message = CrossRollupMessage(
+            self.identity.rollup, destination, ASSETS[0], thief, thief, rng.choice(OVERDRAFTS), rng.randbytes(32), 0, 0
+        )
+        return MessageDelivery(message, height, MerklePath.build((message.to_bytes(),), 0))
+
+    def _on_store_execution(self, effect: StoreExecution) -> None:
+        super()._on_store_execution(effect)
+        assert self.replica is not None
+        delivery = self._invent_delivery(self.replica.engine.get_certified_height(self.identity.rollup))
+        self._on_publish_items(PublishItems((delivery.item_bytes,)))
+
+
+class LateExecutor(Executor):
+    """Withholds each verdict until one to three blocks before the bundle's deadline."""
+
+    _withheld: tuple[ExecutorVote, ...] = ()
+
+    def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+        votes = (*self._withheld, *effect.votes)
+        self._withheld = tuple(filter(self._is_early, votes))
+        self.deviations += any(map(self._is_early, effect.votes))
+        if due := tuple(vote for vote in votes if not self._is_early(vote)):
+            super()._on_publish_votes(PublishExecutorVotes(due))
+
+    def _on_store_execution(self, effect: StoreExecution) -> None:
+        super()._on_store_execution(effect)
+        self._on_publish_votes(PublishExecutorVotes(()))
+
+    def _is_early(self, vote: ExecutorVote) -> bool:
+        if not isinstance(vote.attestation, VerdictAttestation):
+            return False
+        assert self.replica is not None
+        engine, bundle_id = self.replica.engine, vote.attestation.bundle_id
+        return engine.height + 1 + bundle_id[0] % 3 < (engine.get_deadline(bundle_id) or 0)
+
+
+EXECUTOR_BEHAVIOURS: dict[str, tuple[type[Executor], ...]] = {
+    "honest_executors": (),
+    "dead_executor": (DeadExecutor,),
+    "lying_executor": (LyingExecutor,),
+    "dead_rollup": (DeadExecutor,) * 3,
+    "late_verdicts": (LateExecutor,) * 2,
+    "forged_burns": (BurnForger,) * 2,
+    "forged_outputs": (OutputForger,) * 2,
+    "forged_outbox": (OutboxForger,) * 2,
+}
+"""The faulty members of a set of three executors, of which two can certify anything. Each seed draws one entry."""

@@ -1,0 +1,193 @@
+"""Check that external rollups are atomic on honest executors and recover once the faults end (I16, I19).
+
+Every generated bundle sets a marker key on its rollups, so a partial commit is visible in the state.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US, Clients
+from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.workload import make_marked_leg
+from sequencer.testing.simulation.log_fuzzer.checks import MARKER, State, find_markers
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.workload import FOREVER, Workload
+
+RECOVERED_US = HEAL_US + 5 * SECOND
+"""The time by which restarted executors have reconnected."""
+MAX_SUSPENDED_HEIGHTS = 16
+"""Allows for a heartbeat that faulty validators fail to include during their turns."""
+PROBE_CHANNEL = 2
+"""The workload uses only the channels below this one."""
+
+
+class _Expected(NamedTuple):
+    block: ExecutedBlock
+    states: dict[RollupId, State]
+    """The state of each external rollup that is not frozen."""
+    markers: frozenset[tuple[RollupId, str]]
+
+
+class ExecutorChecker(Observer):
+    """Compares honest executors with the validators' decisions and the reference interpreter (I16, A9, A12)."""
+
+    def __init__(
+        self, history: RunHistory, reference: ReferenceInterpreter, clients: Clients, executors: Sequence[Executor]
+    ) -> None:
+        self._history = history
+        self._reference = reference
+        self._bundles = clients.bundles
+        self._sets = history.genesis.item_rules.executor_sets
+        forgers = Counter(node.identity.rollup for node in executors if node.forges)
+        self._compromised = {rollup for rollup, count in forgers.items() if count >= self._sets[rollup].threshold}
+        self._markers: set[tuple[RollupId, str]] = set()
+        self._expected: dict[Height, _Expected] = {}
+        self.counts: Counter[str] = Counter()
+        """How often each feature and outcome occurred."""
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        # An executor that follows a Byzantine validator can be first. A later block then covers its state.
+        expected = self._expected.get(block.header.height)
+        if expected is None and not isinstance(node, Executor):
+            self._record(block)
+        elif expected is not None and type(node) is Executor:
+            if (block.commitment, block.decisions) != (expected.block.commitment, expected.block.decisions):
+                self._history.report("I16", block.header.height, node.index, "outcomes differ from the validators'")
+            self._check_state(node, expected)
+
+    def _record(self, block: ExecutedBlock) -> None:
+        reference, height = self._reference, block.header.height
+        for decision in block.decisions:
+            self.counts.update(self._classify(decision, height))
+            if decision.status is Status.COMMIT and decision.item_id in self._bundles:
+                self._markers.update(find_markers(self._bundles[decision.item_id]))
+        self.counts["false_verdicts_certified"] = len(reference.false_verdicts)
+        self.counts["rollups_frozen"] = len(reference.frozen)
+        if any(rollup not in self._compromised for _, rollup in reference.false_verdicts):
+            self._history.report_shared("A9", height, "an honest majority certified a false verdict")
+        states = {rollup: reference.get_state(rollup, None) for rollup in self._sets if rollup not in reference.frozen}
+        self._expected[height] = _Expected(block, states, frozenset(self._markers))
+
+    def _check_state(self, node: Executor, expected: _Expected) -> None:
+        height, rollup, report = expected.block.header.height, node.identity.rollup, self._history.report
+        if node.replica is None or node.replica.engine.height != height:
+            return
+        if node.replica.engine.is_frozen(rollup):
+            if rollup not in self._compromised:
+                report("A12", height, node.index, f"froze rollup {rollup}, which has an honest majority")
+            return
+        state = dict(node.replica.engine.get_state(rollup).get_entries())
+        self.counts["executor_states_checked"] += 1
+        if rollup not in expected.states:
+            report("A12", height, node.index, f"still executes rollup {rollup} after a false verdict")
+        elif {key for key in state if key.startswith(MARKER)} != {key for at, key in expected.markers if at == rollup}:
+            report("I16", height, node.index, f"rollup {rollup} has not applied exactly the committed bundles")
+        elif state != expected.states[rollup]:
+            report("I16", height, node.index, f"rollup {rollup} differs from the reference interpreter")
+
+    def _classify(self, decision: Decision, height: Height) -> Iterator[str]:
+        """Yield the names of the counters to which a decision contributes."""
+        bundle = self._bundles.get(decision.item_id)
+        if decision.status is Status.ABORT:
+            yield f"aborted_{decision.reason.split(':')[0].lower()}"
+        elif decision.item_id in self._reference.messages.delivered:
+            yield "messages_delivered"
+        elif bundle is not None and not bundle.is_encrypted:
+            features = {
+                "joint": bundle.decide_within and len(bundle.rollups) > 1,
+                "references": bundle.decide_within and bundle.has_references,
+                "no_wait": bundle.no_wait,
+                "pay": bundle.legs[0].rollup == SYSTEM_NAMESPACE,
+                "data": any(leg.entries for leg in bundle.legs),
+                "after_waiting": not bundle.decide_within and decision.ordered_height < height,
+            }
+            yield from (f"committed_{name}" for name, applies in features.items() if applies)
+
+
+class RecoveryChecker(Observer):
+    """Checks that a rollup with enough honest executors leaves suspension and commits bundles again (I19).
+
+    After the faults end, it submits probes until one commits. A probe is a joint bundle that only sets an unused key.
+    """
+
+    def __init__(
+        self,
+        history: RunHistory,
+        reference: ReferenceInterpreter,
+        scheduler: Scheduler,
+        workload: Workload,
+        executors: Sequence[Executor],
+        counts: Counter[str],
+    ) -> None:
+        self._history = history
+        self._reference = reference
+        self._scheduler = scheduler
+        self._workload = workload
+        self._honest = [node for node in executors if type(node) is Executor]
+        self._counts = counts
+        self._validators: Sequence[SimulatedNode] = ()
+        self._probes: defaultdict[RollupId, set[Digest]] = defaultdict(set)
+        self._suspended: set[RollupId] = set()
+        self._recovered_height: Height = 0
+
+    def start(self, validators: Sequence[SimulatedNode]) -> None:
+        """Schedule the probes, which go to the given correct validators."""
+        self._validators = validators
+        if self._honest:
+            self._scheduler.call_at(RECOVERED_US, self._probe)
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        suspended, height = self._reference.suspended, self._reference.height
+        self._counts["suspensions"] += len(suspended.keys() - self._suspended)
+        self._counts["suspensions_lifted"] += len(self._suspended - suspended.keys())
+        self._suspended = set(suspended)
+        if self._scheduler.now_us < RECOVERED_US:
+            self._recovered_height = height
+        for rollup, since in suspended.items():
+            if height > max(since, self._recovered_height) + MAX_SUSPENDED_HEIGHTS and rollup in self._find_live():
+                self._history.report_shared("I19", height, f"rollup {rollup} has been suspended since height {since}")
+
+    def check_end(self) -> None:
+        """Check that a probe has committed on each rollup that must be live."""
+        self._counts["executors_behind_retention"] = sum(not self._can_sync(node) for node in self._honest)
+        for rollup in self._find_live():
+            self._counts["recoveries_checked"] += 1
+            if self._probes[rollup].isdisjoint(self._reference.committed):
+                self._history.report_shared("I19", self._reference.height, f"no probe committed on rollup {rollup}")
+
+    def _find_live(self) -> list[RollupId]:
+        """Return the rollups whose honest executors can form a certificate."""
+        able = Counter(node.identity.rollup for node in self._honest if self._can_sync(node))
+        sets = self._history.genesis.item_rules.executor_sets
+        return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold]
+
+    def _can_sync(self, node: Executor) -> bool:
+        """Return whether validators must still retain the executor's next block. It cannot use their snapshots (L7)."""
+        behind = self._reference.height - max(node.store.durable.blocks, default=0)
+        return behind <= self._history.genesis.parameters.retain_heights
+
+    def _probe(self) -> None:
+        for rollup in self._find_live():
+            if self._probes[rollup].isdisjoint(self._reference.committed):
+                signed = self._workload.sign_bundle(self._make_probe(rollup))
+                self._probes[rollup].add(signed.id)
+                for node in self._validators:
+                    node.submit(self._scheduler.now_us + rollup, (signed.item_bytes,))
+        self._scheduler.call_after(RETRY_US, self._probe)
+
+    def _make_probe(self, rollup: RollupId) -> Bundle:
+        genesis, payer = self._history.genesis, self._workload.accounts[rollup]
+        sequence = self._reference.sequences.get((payer, PROBE_CHANNEL), 0)
+        key, within = f"kv/probe/{rollup}.{sequence}", 2 * genesis.item_rules.min_decide_within
+        legs = tuple(make_marked_leg(each, payer, key) for each in (genesis.rollups[0].id, rollup))
+        return Bundle(genesis.chain_id, payer, PROBE_CHANNEL, sequence, 0, FOREVER, within, (), legs)

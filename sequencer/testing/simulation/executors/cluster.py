@@ -1,0 +1,76 @@
+"""Assemble the executors of one simulated run and the checkers that observe them."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
+from sequencer.testing.simulation.clients import Clients
+from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
+from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Environment
+from sequencer.testing.simulation.runtime.observers import Observers
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.trace import Recorder
+
+WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)
+"""The errors of executors' wall clocks. They are never corrected, because nothing may depend on them (A13)."""
+
+
+def draw_executor_behaviour(seed: str) -> str:
+    """Return the seed's key in `EXECUTOR_BEHAVIOURS`."""
+    return random.Random(f"{seed}/executor behaviour").choice(list(EXECUTOR_BEHAVIOURS))
+
+
+class ExecutorCluster:
+    """One node for each executor in the genesis, numbered after the validators."""
+
+    def __init__(
+        self,
+        environment: Environment,
+        scheme: SimulatedScheme,
+        history: RunHistory,
+        reference: ReferenceInterpreter,
+        clients: Clients,
+        recorder: Recorder,
+    ) -> None:
+        self._behaviour = draw_executor_behaviour(environment.seed)
+        self.nodes: list[Executor] = []
+        observers = Observers()
+        self._add_nodes(replace(environment, observer=observers), scheme, history)
+        self.checker = ExecutorChecker(history, reference, clients, self.nodes)
+        self.recovery = RecoveryChecker(
+            history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts
+        )
+        for observer in (recorder, NodeHealthChecker(history), self.checker):
+            observers.add(observer)
+
+    def _add_nodes(self, environment: Environment, scheme: SimulatedScheme, history: RunHistory) -> None:
+        genesis, rng = history.genesis, random.Random(f"{environment.seed}/executors")
+        follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item)
+        for rollup in genesis.rollups:
+            faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
+            for position, member in enumerate(rollup.executors):
+                config = replace(
+                    follower, executor=ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name))
+                )
+                kind = faulty[position] if position < len(faulty) else Executor
+                index = environment.network.validators + len(self.nodes)
+                self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
+
+    @property
+    def enabled(self) -> tuple[str, ...]:
+        """The name of the faulty behaviour, if the run has one."""
+        return (self._behaviour,) if self.nodes and EXECUTOR_BEHAVIOURS[self._behaviour] else ()
+
+    @property
+    def fired(self) -> Counter[str]:
+        """How often that behaviour departed from the protocol."""
+        return Counter({self._behaviour: sum(node.deviations for node in self.nodes)})

@@ -1,0 +1,103 @@
+"""Disk faults: slow syncs, a full disk, and the loss or corruption of data that was already synced.
+
+The protocol assumes that synced data is durable. Faults that break this assumption therefore affect only the validators
+that the plan designates as unreliable, which count towards the tolerated faulty voting power.
+
+The vote log is a validator's write-ahead log of signed messages.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.runtime.crash_points import Survival
+from sequencer.testing.simulation.runtime.node import SlowSync
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
+from sequencer.testing.simulation.runtime.store import make_empty_disk
+
+
+def _draw_slow_fsync(context: PlanContext) -> FaultFields:
+    max_delay_us = context.rng.randint(100, 2_000) * MILLISECOND
+    return (*context.draw_span(300, 6_000), context.draw_group(), (), max_delay_us)
+
+
+def _inject_slow_fsync(fault: Fault, context: FaultContext) -> None:
+    """Prolong each sync by up to `magnitude` microseconds."""
+    for node in fault.nodes:
+        slow = SlowSync(context.rng, fault.magnitude, partial(context.record_fired, node))
+        context.nodes[node].slow_syncs.append(slow)
+        context.scheduler.call_at(fault.end_us, context.nodes[node].slow_syncs.remove, slow)
+
+
+def _draw_full_disk(context: PlanContext) -> FaultFields:
+    return (*context.draw_span(500, 5_000), (context.draw_node(),), (), 0)
+
+
+def _inject_full_disk(fault: Fault, context: FaultContext) -> None:
+    """Crash the node at its next write, and restart it when the fault ends."""
+    for node in fault.nodes:
+        context.nodes[node].on_disk_full = partial(_on_disk_full, fault, context, node)
+        context.scheduler.call_at(fault.end_us, _free_space, context, node)
+
+
+def _on_disk_full(fault: Fault, context: FaultContext, node: int) -> None:
+    if context.crash(node, Survival.TORN, fault.end_us):
+        context.record_fired(node)
+
+
+def _free_space(context: FaultContext, node: int) -> None:
+    context.nodes[node].on_disk_full = None
+
+
+def _draw_corruption(context: PlanContext) -> FaultFields:
+    return (*context.draw_span(300, 3_000), context.draw_unreliable(), (), 0)
+
+
+def _inject_lost_fsync(fault: Fault, context: FaultContext) -> None:
+    """Crash the node and undo its last vote log sync. It has already sent those votes, so it may equivocate."""
+    for node in fault.nodes:
+        if context.nodes[node].is_running and context.nodes[node].store.lose_last_sync():
+            context.mark_faulty(node)
+            context.crash(node, Survival.NOTHING, fault.end_us)
+            context.record_fired()
+
+
+def _inject_vote_log_corruption(fault: Fault, context: FaultContext) -> None:
+    """Crash the node and flip a bit in its vote log. The node becomes faulty if the corruption is undetectable."""
+    for node in fault.nodes:
+        store = context.nodes[node].store
+        context.crash(node, Survival.PREFIX, fault.end_us)
+        if store.corrupt_vote_log(context.rng):
+            context.record_fired(node)
+            if store.has_lost_votes:
+                context.mark_faulty(node)
+
+
+def _inject_bit_rot(fault: Fault, context: FaultContext) -> None:
+    """Make one stored block or batch unreadable, and restart the node half of the time."""
+    for node in fault.nodes:
+        if context.nodes[node].store.corrupt_record(context.rng):
+            context.record_fired(node)
+            if context.rng.random() < 0.5:
+                context.crash(node, Survival.PREFIX, fault.end_us)
+
+
+def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
+    """Restart the node on an empty disk. Without a vote log it must sync as a non-voting observer."""
+    for node in fault.nodes:
+        context.crash(node, Survival.NOTHING, fault.end_us)
+        context.nodes[node].store = make_empty_disk()
+        context.record_fired(node)
+
+
+KINDS = (
+    FaultKind("slow_fsync", (1, 3), _draw_slow_fsync, _inject_slow_fsync),
+    FaultKind("full_disk", (1, 3), _draw_full_disk, _inject_full_disk),
+    FaultKind("lost_fsync", (1, 1), _draw_corruption, _inject_lost_fsync),
+    FaultKind("vote_log_corruption", (1, 1), _draw_corruption, _inject_vote_log_corruption),
+    FaultKind("empty_disk", (1, 1), _draw_corruption, _inject_empty_disk),
+    FaultKind("bit_rot", (1, 4), _draw_corruption, _inject_bit_rot),
+)
+CORRUPTING_FAULTS = frozenset(kind.name for kind in KINDS if kind.draw is _draw_corruption)
+"""The kinds that affect only unreliable validators. A run without such validators never has them."""

@@ -1,0 +1,31 @@
+"""Transient faults of the executors of external rollups. Each can last long enough for a bundle to time out.
+
+Permanent and Byzantine faults are in `sequencer.testing.simulation.executors.behaviours`.
+"""
+
+from __future__ import annotations
+
+from sequencer.testing.simulation.faults.fault import FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.network import inject_delay, inject_partition
+from sequencer.testing.simulation.faults.process import inject_crash, inject_pause
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
+
+
+def _draw_group(context: PlanContext) -> FaultFields:
+    group = tuple(index for index in context.executors if context.rng.random() < 0.5)
+    return (*context.draw_span(500, 12_000), group, (), 0)
+
+
+def _draw_delay(context: PlanContext) -> FaultFields:
+    """Draw a delay of the blocks that validators send to a group of executors."""
+    start_us, end_us, group, _, _ = _draw_group(context)
+    sources = tuple(range(context.validators)) if group else ()
+    return start_us, end_us, sources, group, context.rng.randint(500, 5_000) * MILLISECOND
+
+
+KINDS = (
+    FaultKind("executor_crash", (1, 3), _draw_group, inject_crash, targets_executors=True),
+    FaultKind("executor_pause", (1, 2), _draw_group, inject_pause, targets_executors=True),
+    FaultKind("executor_isolation", (1, 2), _draw_group, inject_partition, targets_executors=True),
+    FaultKind("executor_delay", (1, 2), _draw_delay, inject_delay, targets_executors=True),
+)

@@ -1,0 +1,95 @@
+"""Floods of votes, proposals, evidence and executor attestations that try to exhaust a validator's memory (I11)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.protocol.chain.commitment import CommitmentVote
+from sequencer.protocol.chain.evidence import SignedDigest, find_equivocation
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
+from sequencer.protocol.host.peer_messages import EvidenceMessage
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.signing import SignatureKind
+from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
+from sequencer.testing.simulation.floods.harness import FloodHarness
+
+FUTURE_VIEWS = 40
+"""The number of future views to flood. Most lie beyond the window for which a validator buffers messages."""
+EQUIVOCATIONS = (
+    (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
+    (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
+    (SignatureKind.NULLIFY, SignatureKind.FINALIZE),
+    (SignatureKind.PROPOSAL, SignatureKind.PROPOSAL),
+    (SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER),
+    (SignatureKind.COMMITMENT, SignatureKind.COMMITMENT),
+)
+"""The kinds of the two conflicting signatures in each type of equivocation (X1-X6)."""
+
+
+def vote_in_future_views(harness: FloodHarness) -> None:
+    """In each future view, send a nullify vote, and notarize and finalize votes for five different blocks."""
+    for view in range(harness.view + 1, harness.view + 1 + FUTURE_VIEWS):
+        harness.receive(harness.attacker.make_vote(VoteKind.NULLIFY, view, ZERO_DIGEST))
+        for _ in range(5):
+            digest = harness.attacker.draw_digest()
+            for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE):
+                harness.receive(harness.attacker.make_vote(kind, view, digest))
+
+
+def propose_in_future_views(harness: FloodHarness) -> None:
+    """Propose two blocks in each future view that the attacker leads."""
+    for view in filter(harness.attacker_leads, range(harness.view + 1, harness.view + 1 + FUTURE_VIEWS)):
+        for step in (1, 2):
+            digest, time_ms = harness.attacker.draw_digest(), harness.head.time_ms + step
+            header = replace(harness.head, view=view, parent_view=view - 1, parent_digest=digest, time_ms=time_ms)
+            harness.receive(harness.attacker.make_proposal(header, ()))
+
+
+def sign_future_commitments(harness: FloodHarness) -> None:
+    """Send commitment votes for heights that have not been reached."""
+    for ahead in range(1, 700):
+        height, digest = harness.head.height + ahead, harness.attacker.draw_digest()
+        signature = harness.attacker.sign(SignatureKind.COMMITMENT, height, digest)
+        harness.receive(CommitmentVote(harness.attacker.committee.epoch, height, digest, signature))
+
+
+def send_evidence(harness: FloodHarness) -> None:
+    """Send 30 pieces of valid evidence against the attacker for each type of equivocation."""
+    for one, other in EQUIVOCATIONS:
+        for number in range(1, 31):
+            evidence = find_equivocation(
+                _sign_random_digest(harness, one, number), _sign_random_digest(harness, other, number)
+            )
+            assert evidence is not None
+            harness.receive(EvidenceMessage(evidence))
+
+
+def _sign_random_digest(harness: FloodHarness, kind: SignatureKind, number: int) -> SignedDigest:
+    digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else harness.attacker.draw_digest()
+    index, epoch = harness.attacker.index, harness.attacker.committee.epoch
+    return SignedDigest(kind, epoch, index, number, digest, harness.attacker.sign(kind, number, digest))
+
+
+def build_long_chain(harness: FloodHarness) -> None:
+    """Run until the tables with one entry per height have to evict their oldest entries."""
+    while harness.head.height < 2_300:
+        harness.advance(5_000)
+
+
+def attest_unknown_bundles(harness: FloodHarness) -> None:
+    """Send one executor's verdicts on one bundle under many assumptions, and then on many nonexistent bundles."""
+    for number in range(20):
+        harness.receive_attestation(_make_verdict(0, number), 0)
+    for number in range(1, 8_500):
+        harness.receive_attestation(_make_verdict(number, 0), 0)
+        if number % 500 == 0:
+            harness.check_bounds()
+        if number % 1_000 == 0:
+            harness.advance(2_000)  # A node verifies only a limited number of these votes per block.
+
+
+def _make_verdict(bundle: int, variant: int) -> VerdictAttestation:
+    bundle_id, assumption = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in (bundle, variant))
+    return VerdictAttestation(EXTERNAL_ROLLUP, bundle_id, Verdict.YES, "", (), assumption)

@@ -1,0 +1,155 @@
+"""Check invariants of a generated log on the reference interpreter's state, which also tests the reference itself.
+
+The workload makes a bundle write a marker key on each rollup that it touches, so a partial commit is visible in the
+state.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
+from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
+from sequencer_spec.execution.vm import OUTBOX
+
+MARKER = "kv/mark/"
+State = dict[str, StateValue]
+
+
+class InvariantError(AssertionError):
+    """A case violated the specification rule `rule`."""
+
+    def __init__(self, rule: str, detail: str) -> None:
+        super().__init__(rule, detail)
+        self.rule = rule
+        self.detail = detail
+
+    def __str__(self) -> str:
+        return f"{self.rule}: {self.detail}"
+
+
+def require(holds: bool, rule: str, detail: str) -> None:
+    """Raise `InvariantError` unless `holds` is true."""
+    if not holds:
+        raise InvariantError(rule, detail)
+
+
+def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
+    """Return each asset's total over balances, pool reserves and undelivered messages (A20)."""
+    totals: Counter[str] = Counter()
+    for state in states.values():
+        for key, value in state.items():
+            parts = key.split("/")
+            if parts[0] in ("balance", "pool"):
+                totals[parts[1] if parts[0] == "balance" else parts[2]] += int(str(value))
+            elif key.startswith(OUTBOX) and isinstance(value, bytes):
+                message = decode(value, CrossRollupMessage, "message")
+                totals[message.asset] += message.amount
+    return totals
+
+
+class LogChecker:
+    """Checks authorization, replay protection, atomicity, deadlines and conservation after every block."""
+
+    def __init__(self, generator: LogGenerator) -> None:
+        self._generator = generator
+        self.bundles: dict[Digest, Bundle] = {}
+        """The admitted bundles, by id."""
+        self.positions: dict[Digest, Height] = {}
+        self.decided: dict[Digest, Status] = {}
+        self.recent: list[Digest] = []
+        """The bundles that are undecided or were decided in the latest block."""
+        self.writers: defaultdict[tuple[RollupId, str], list[Digest]] = defaultdict(list)
+        """The bundles that set each (rollup, marker). There are several if a client reused its legs."""
+        self.arrived: Counter[Digest] = Counter()
+        self._assets = sum_assets(generator.reference.states)
+        self._initial_fee_total = sum(generator.reference.fee_balances.values())
+        generator.listeners.append(self.on_block)
+
+    def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
+        self._check_items(header.height, items, results)
+        self._check_decisions(header.height)
+        reference = self._generator.reference
+        states = reference.states
+        check_markers(self, states, set(reference.frozen), self.recent)
+        if not self._generator.config.compromised:
+            require(sum_assets(states) == self._assets, "A20", "the supply of an asset changed")
+            require(not reference.false_verdicts, "A9", f"false verdicts were certified: {reference.false_verdicts}")
+            require(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
+        total = sum(reference.fee_balances.values()) + reference.held + reference.burned
+        require(total == self._initial_fee_total, "A17", "fee balances, held fees and burned fees do not add up")
+
+    def _check_items(self, height: Height, items: Items, results: tuple[ItemResult, ...]) -> None:
+        for (_, checked), result in zip(items, results, strict=True):
+            if result.status is Status.INADMISSIBLE:
+                continue
+            if isinstance(checked, SignedBundle):
+                signed = self._generator.workload.signed.get(result.item_id)
+                require(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
+                require(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
+                self._check_access(checked.bundle)
+                self.bundles[result.item_id] = checked.bundle
+                self.positions[result.item_id] = height
+                for marker in find_markers(checked.bundle):
+                    self.writers[marker].append(result.item_id)
+            elif isinstance(checked, MessageDelivery):
+                self.arrived[result.item_id] += 1
+                require(self.arrived[result.item_id] == 1, "A19", "a message was delivered twice")
+
+    def _check_access(self, bundle: Bundle) -> None:
+        undeclared = {leg.rollup for leg in bundle.legs if leg.access is None} - self._generator.config.external
+        require(not (bundle.decide_within and undeclared), "A7", "a bundle waits for executors without an access set")
+
+    def _check_decisions(self, height: Height) -> None:
+        self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
+        for decision in self._generator.reference.decisions:
+            require(decision.item_id not in self.decided, "A8", "a bundle was decided twice")
+            self.decided[decision.item_id] = Status(decision.status)
+        for bundle_id, bundle in self.bundles.items():
+            if bundle.decide_within and bundle_id not in self.decided:
+                require(
+                    height < self.positions[bundle_id] + bundle.decide_within, "A8", "a bundle outlived its deadline"
+                )
+            elif not bundle.deps and bundle_id not in self.decided:
+                limit = self.positions[bundle_id] + self._generator.genesis.blocking_heights
+                require(height < limit, "A25", "an embedded bundle was blocked for too long")
+
+    def check_end(self) -> None:
+        """Check that no item is undecided, no fee is held and all markers are correct."""
+        reference = self._generator.reference
+        require(not reference.undecided, "A8", "items are still undecided at the end")
+        require(reference.held == 0, "A17", "fees are still held at the end")
+        check_markers(self, reference.states, set(reference.frozen), self.bundles)
+
+
+def check_markers(
+    log: LogChecker, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
+) -> None:
+    """Check that each bundle's markers are present in `states` if and only if it committed (A8)."""
+    for bundle_id in bundle_ids:
+        for rollup, key in find_markers(log.bundles[bundle_id]):
+            if rollup in states:
+                is_marked = key in states[rollup]
+                is_committed = any(log.decided.get(writer) is Status.COMMIT for writer in log.writers[rollup, key])
+                require(is_committed or not is_marked, "A8", f"an uncommitted bundle wrote to rollup {rollup}")
+                require(
+                    is_marked or not is_committed or rollup in frozen, "A8", f"a commit is missing on rollup {rollup}"
+                )
+
+
+def find_markers(bundle: Bundle) -> list[tuple[RollupId, str]]:
+    """Return the distinct (rollup, marker key) pairs that the bundle sets."""
+    found = [
+        (leg.rollup, str(operation.arguments[0]))
+        for leg in bundle.legs
+        for operation in leg.operations
+        if operation.name == "set" and str(operation.arguments[0]).startswith(MARKER)
+    ]
+    return list(dict.fromkeys(found))

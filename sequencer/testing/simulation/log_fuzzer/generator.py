@@ -1,0 +1,319 @@
+"""Generate a random log for an external-rollup case, block by block.
+
+Blocks mix client bundles, executor certificates that may be late, cross-rollup message deliveries, and forged or
+replayed items. Each block is applied to the reference interpreter and then passed to the listeners. Certificates come
+from oracle executors, which derive their votes from the reference interpreter.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from random import Random
+
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorCertificate,
+    ExecutorVote,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+    compute_attestation_signing_bytes,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.protocol.primitives import Height, RollupId
+from sequencer.testing.byzantine import faulty_executor
+from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
+from sequencer.testing.simulation.log_fuzzer.workload import (
+    EXECUTOR_SIGNERS,
+    EXECUTORS,
+    VERIFIER,
+    make_genesis,
+    make_workload,
+)
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.messages import get_outbox
+
+Items = list[tuple[bytes, CheckedItem]]
+ROOT_INTERVAL = 3
+HEARTBEAT_INTERVAL = 2
+MISPREDICTION_PERCENT = 25
+"""Percentage of heights at which oracle executors also vote on randomly predicted outcomes."""
+MAX_DRAIN_BLOCKS = 12
+"""Number of blocks after which every generated deadline has passed."""
+MAX_RECENT_ITEMS = 40
+"""Number of recent items from which replays are drawn."""
+
+
+@dataclass(frozen=True, slots=True)
+class CaseConfig:
+    """The configuration of one case."""
+
+    external: frozenset[RollupId]
+    lags: tuple[int, ...]
+    """The number of blocks by which each rollup's executors lag, indexed by rollup id minus 1."""
+    undeclared: int = 20
+    """Percentage of legs that get no access set."""
+    dropped: int = 0
+    """Probability, in percent, that a block omits an available certificate."""
+    compromised: frozenset[RollupId] = frozenset()
+    """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
+
+
+def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> CaseConfig:
+    """Return a random configuration. The external rollups are random too, unless they are given."""
+    if external is None:
+        external = random.choice(((1, 2, 3), (1, 2, 3), (2, 3), (3,), (1,), (1, 3)))
+    lags = tuple(random.choice((0, 0, 1, 2, 3)) for _ in range(3))
+    return CaseConfig(frozenset(external), lags, random.choice((0, 10, 40)), random.choice((0, 0, 20, 60)))
+
+
+class OracleVotePool:
+    """Collects the oracle executors' votes until their certificate is included in a block."""
+
+    def __init__(self, generator: LogGenerator) -> None:
+        self._generator = generator
+        self._votes: dict[bytes, dict[int, ExecutorVote]] = {}
+        self._ready: dict[bytes, Height] = {}
+        self.signed: set[bytes] = set()
+
+    def attest(self, attestation: Attestation, height: Height) -> None:
+        """Have each executor of the rollup vote at `height`. Byzantine executors sign a falsified attestation."""
+        if attestation.digest in self.signed:
+            return
+        self.signed.add(attestation.digest)
+        forged = falsify(attestation)
+        is_compromised = attestation.rollup in self._generator.config.compromised and isinstance(
+            attestation, VerdictAttestation
+        )
+        for index in range(EXECUTORS):
+            is_byzantine = index == EXECUTORS - 1 or (is_compromised and index == EXECUTORS - 2)
+            self._add(self._generator.sign(forged if is_byzantine else attestation, index), height)
+
+    def _add(self, vote: ExecutorVote, height: Height) -> None:
+        votes = self._votes.setdefault(vote.attestation.digest, {})
+        votes[vote.executor] = vote
+        if len(votes) == 2:
+            self._ready[vote.attestation.digest] = height
+
+    def pop_certificates(self, height: Height, should_include: Callable[[], bool]) -> list[ExecutorCertificate]:
+        """Remove and return the certificates that were complete before `height` and are chosen for inclusion."""
+        ready = [digest for digest, since in self._ready.items() if since < height and should_include()]
+        for digest in ready:
+            del self._ready[digest]
+        return [make_executor_certificate(list(self._votes[digest].values())[:2]) for digest in ready]
+
+
+def falsify(attestation: Attestation) -> Attestation:
+    """Return a false attestation. A quarter of the verdicts get an output that no leg references."""
+    if isinstance(attestation, VerdictAttestation) and attestation.bundle_id[0] % 4 == 0:
+        return replace(attestation, verdict=Verdict.YES, reason="", outputs=((MAX_LEGS - 1, "unasked", 1),))
+    return faulty_executor.falsify(attestation)
+
+
+class LogGenerator:
+    """Builds the log, applies it to `reference`, and calls `listeners` with each block and its expected results."""
+
+    def __init__(self, seed: int, config: CaseConfig) -> None:
+        self.random = Random(seed)
+        self.config = config
+        self.genesis = make_genesis(config.external)
+        self.reference = ReferenceInterpreter(self.genesis)
+        self.workload = make_workload(self.genesis, self.random, config.undeclared)
+        self.workload.peek = lambda rollup, key: int(str(self.reference.get_state(rollup, None).get(key, 0)))
+        self.votes = OracleVotePool(self)
+        self.blocks: list[tuple[BlockHeader, Items]] = []
+        self.crashed: set[RollupId] = set()
+        self.counts: Counter[str] = Counter()
+        self.listeners: list[Callable[[BlockHeader, Items, tuple[ItemResult, ...]], None]] = []
+        self._header = self.genesis.header
+        self._outboxes: dict[tuple[RollupId, Height], tuple[bytes, ...]] = {}
+        self._voted: dict[bytes, int] = {}
+        self._recent_items: list[bytes] = []
+        self._delayed: list[tuple[Height, Attestation]] = []
+
+    @property
+    def height(self) -> Height:
+        return self._header.height
+
+    def sign(self, attestation: Attestation, index: int) -> ExecutorVote:
+        """Return one executor's vote."""
+        message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
+        return ExecutorVote(attestation, index, EXECUTOR_SIGNERS[attestation.rollup, index].sign(message))
+
+    def check(self, item: bytes) -> tuple[bytes, CheckedItem]:
+        """Pair an encoded item with the result of its stateless validation."""
+        return item, check_item(item, self.genesis.item_rules, VERIFIER)
+
+    def add_block(self, bundles: int, hostile: int = 0) -> tuple[ItemResult, ...]:
+        """Add a block with `bundles` client items, `hostile` forged items, and any certificates and deliveries."""
+        height = self.height + 1
+        items = [self.workload.make_item(height) for _ in range(bundles)]
+        for item in (*self._select_certificates(height), *self._relay(), *self._forge(hostile)):
+            items.insert(self.random.randint(0, len(items)), item)
+        return self.add_items([self.check(item) for item in items])
+
+    def add_items(self, items: Items) -> tuple[ItemResult, ...]:
+        """Add a block with exactly these items."""
+        parent = self._header
+        self._header = BlockHeader(
+            epoch=parent.epoch,
+            view=parent.view + 1,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + 40,
+            flags=0,
+            cut=parent.cut,
+        )
+        results = self.reference.apply(self._header, items)
+        self.blocks.append((self._header, items))
+        self._recent_items = [*self._recent_items, *(item for item, _ in items)][-MAX_RECENT_ITEMS:]
+        self.workload.sequences = dict(self.reference.sequences)
+        for rollup, state in self.reference.states.items():
+            self._outboxes[rollup, self.height] = get_outbox(state)
+        self._count(items, results)
+        for listener in self.listeners:
+            listener(self._header, items, results)
+        self._vote()
+        return results
+
+    def drain(self) -> None:
+        """Add blocks without bundles until every item is decided, as the deadlines guarantee (A21)."""
+        for _ in range(MAX_DRAIN_BLOCKS):
+            self.add_block(0)
+            if not self.reference.undecided:
+                return
+        assert not self.reference.undecided, f"undecided: {self.reference.undecided}"
+
+    def _vote(self) -> None:
+        """Schedule the running oracle executors' attestations for this block, and sign those whose lag has elapsed."""
+        attestations: list[Attestation] = list(VerdictOracle(self.reference).walk())
+        if self.random.randrange(100) < MISPREDICTION_PERCENT:
+            attestations += VerdictOracle(self.reference, self._predict_randomly).walk()
+        for rollup in sorted(self.config.external):
+            if self.height % ROOT_INTERVAL == 0:
+                attestations.append(self._make_root(rollup))
+            if rollup in self.reference.suspended and self.height % HEARTBEAT_INTERVAL == 0:
+                attestations.append(HeartbeatAttestation(rollup, self.height))
+        for attestation in attestations:
+            if attestation.rollup not in self.crashed and attestation.rollup not in self.reference.frozen:
+                self._delayed.append((self.height + self.config.lags[attestation.rollup - 1], attestation))
+        due = [entry for entry in self._delayed if entry[0] <= self.height]
+        self._delayed = [entry for entry in self._delayed if entry[0] > self.height]
+        for _, attestation in due:
+            if isinstance(attestation, VerdictAttestation):
+                self._count_vote(attestation)
+            self.votes.attest(attestation, self.height)
+
+    def _predict_randomly(self, entry: LogEntry) -> bool | None:
+        """Predict an outcome at random, to produce votes whose assumptions turn out to be false."""
+        return self.random.choice((None, None, False, True))
+
+    def _make_root(self, rollup: RollupId) -> RootAttestation:
+        """Return a roots attestation. Only the outbox root affects execution, so the other roots are zero."""
+        outbox = self._outboxes[rollup, self.height]
+        root = MerklePath.build(outbox, 0).compute_root(outbox[0]) if outbox else None
+        resolved = self.reference.get_resolved_height(rollup)
+        return RootAttestation(rollup, self.height, resolved, bytes(32), bytes(32), root or bytes(32))
+
+    def _count_vote(self, attestation: VerdictAttestation) -> None:
+        key = attestation.bundle_id + attestation.rollup.to_bytes(4, "big")
+        if key in self._voted and attestation.digest not in self.votes.signed:
+            self.counts["re-votes"] += 1
+        self._voted[key] = 1
+
+    def _select_certificates(self, height: Height) -> list[bytes]:
+        selected = self.votes.pop_certificates(height, self._should_include)
+        return [certificate.item_bytes for certificate in selected]
+
+    def _should_include(self) -> bool:
+        return self.random.randrange(100) >= self.config.dropped
+
+    def _relay(self) -> list[bytes]:
+        """Return deliveries of provable messages, with occasional duplicates and forgeries."""
+        items: list[bytes] = []
+        for (rollup, _), (height, _) in sorted(self.reference.messages.roots.items()):
+            outbox = self._outboxes.get((rollup, height), ())
+            for index in range(len(outbox)):
+                delivery = make_delivery(outbox, index, height)
+                if delivery.message.id not in self.reference.messages.delivered and self.random.randrange(100) < 60:
+                    items.append(delivery.item_bytes)
+                if self.random.randrange(100) < 10:
+                    items.append(self.random.choice((delivery, forge_delivery(delivery, self.random))).item_bytes)
+        return items[:12]
+
+    def _forge(self, count: int) -> list[bytes]:
+        return [self._make_hostile() for _ in range(count)]
+
+    def _make_hostile(self) -> bytes:
+        """Return a replayed item, a bundle altered after signing, or a forged certificate."""
+        past = self.random.choice(self._recent_items) if self._recent_items else b""
+        checked = self.check(past)[1]
+        kind = self.random.randrange(4)
+        if kind == 0:
+            signed = self.workload.sign_bundle(self.workload.make_bundle(self.height + 1))
+            legs = signed.bundle.legs
+            changed = replace(signed.bundle, legs=self.random.choice((legs[:-1], legs[::-1])) or legs * 2)
+            return SignedBundle(changed, signed.signatures).item_bytes
+        if kind == 1 and self.reference.undecided:
+            return self._make_forged_certificate()
+        if kind == 2 and isinstance(checked, SignedBundle):
+            expected = self.reference.sequences.get((checked.bundle.payer, checked.bundle.channel), 0)
+            return SignedBundle(replace(checked.bundle, sequence=expected), checked.signatures).item_bytes
+        return past
+
+    def _make_forged_certificate(self) -> bytes:
+        """Return a certificate with too few signers, a duplicated signature or a signature from another rollup."""
+        honest = list(VerdictOracle(self.reference).walk())
+        if not honest:
+            return b""
+        attestation = falsify(self.random.choice(honest))
+        vote = self.sign(attestation, EXECUTORS - 1)
+        foreign = self.sign(replace(attestation, rollup=1 + attestation.rollup % 3), 0).signature
+        signers = self.random.choice(((2,), (0, 2), (0, 2)))
+        signatures = (
+            (vote.signature,) if len(signers) == 1 else (self.random.choice((foreign, vote.signature)), vote.signature)
+        )
+        return ExecutorCertificate(attestation, signers, signatures).item_bytes
+
+    def _count(self, items: Items, results: Sequence[ItemResult]) -> None:
+        for (_, checked), result in zip(items, results, strict=True):
+            if result.status is Status.INADMISSIBLE:
+                self.counts[f"inadmissible {result.reason}"] += 1
+            elif isinstance(checked, MessageDelivery):
+                self.counts["messages"] += 1
+            elif isinstance(checked, ExecutorCertificate) and isinstance(checked.attestation, HeartbeatAttestation):
+                self.counts["heartbeats"] += 1
+        self.counts["freezes"] = len(self.reference.frozen)
+        for decision in self.reference.decisions:
+            kind = decision.reason.split(":")[0]
+            self.counts[f"aborts {kind}" if kind else "commits"] += 1
+
+
+def make_delivery(outbox: tuple[bytes, ...], index: int, height: Height) -> MessageDelivery:
+    """Return the delivery of one message of an outbox."""
+    message = decode(outbox[index], CrossRollupMessage, "message")
+    return MessageDelivery(message, height, MerklePath.build(outbox, index))
+
+
+def forge_delivery(delivery: MessageDelivery, random: Random) -> MessageDelivery:
+    """Return the delivery with an altered message or proof height."""
+    message = delivery.message
+    return random.choice(
+        (
+            replace(delivery, message=replace(message, amount=message.amount + 1, bundle_id=random.randbytes(32))),
+            replace(delivery, message=replace(message, to=random.randbytes(32))),
+            replace(delivery, height=delivery.height + 1),
+        )
+    )

@@ -1,0 +1,177 @@
+"""Execute a generated log on several execution engines and compare each with the reference interpreter.
+
+The nodes execute different subsets of the external rollups, but must reach the same decisions and commitments (A8, A11,
+A12, E2).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.snapshot_verification import verify_snapshot
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.outcome import ItemResult
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.log_fuzzer.checks import LogChecker, State, check_markers, require
+from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
+
+
+class ExecutionNode:
+    """An execution engine that runs the embedded rollups and the external rollups in `runs`."""
+
+    def __init__(self, genesis: Genesis, runs: Iterable[RollupId]) -> None:
+        self.genesis = genesis
+        self.external_rollups = frozenset(runs)
+        self.engine = ExecutionEngine(genesis, self.external_rollups)
+
+    def execute(self, header: BlockHeader, items: Items, slice_size: int = 3) -> ExecutedBlock:
+        """Execute one block, in slices."""
+        self.engine.begin(header, items)
+        while not self.engine.step(slice_size):
+            pass
+        return self.engine.finish()
+
+    def restart(self) -> None:
+        """Replace the engine with one restored from a snapshot."""
+        snapshot, header = self.engine.take_snapshot(), self.engine.header
+        if not self.external_rollups:
+            verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2).
+        self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.external_rollups)
+
+    def get_states(self) -> dict[RollupId, State]:
+        """Return the full state of each rollup that this node executes."""
+        return {
+            rollup: dict(self.engine.get_state(rollup).get_entries()) for rollup in sorted(self.engine.local_rollups)
+        }
+
+
+class NodeChecker:
+    """Runs one node per subset of rollups and checks all of them after every block."""
+
+    def __init__(self, generator: LogGenerator, log: LogChecker, subsets: Iterable[Iterable[RollupId]]) -> None:
+        self._generator = generator
+        self._log = log
+        self.nodes = [
+            ExecutionNode(generator.genesis, generator.config.external.intersection(subset)) for subset in subsets
+        ]
+        generator.listeners.append(self.on_block)
+
+    def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
+        first: ExecutedBlock | None = None
+        for node in self.nodes:
+            block = node.execute(header, items)
+            first = first or block
+            require(block.commitment == first.commitment, "E2", "commitments differ between nodes")
+            require(block.decisions == first.decisions, "A8", "decisions differ between nodes")
+        if first is not None:
+            self._compare_block(first, results)
+        for node in self.nodes:
+            self.compare(node)
+
+    def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
+        for actual, expected in zip(block.results, results, strict=True):
+            require(
+                actual == expected,
+                find_violated_rule(actual, expected),
+                f"{describe(actual)}, should be {describe(expected)}",
+            )
+        expected_decisions = list(self._generator.reference.decisions)
+        decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
+        for one, other in zip(decided, expected_decisions, strict=False):
+            detail = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
+            require(one == tuple(other), "A8", detail)
+        require(
+            len(decided) == len(expected_decisions),
+            "A8",
+            f"{len(decided)} decisions, should be {len(expected_decisions)}",
+        )
+        outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
+        require([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
+
+    def compare(self, node: ExecutionNode) -> None:
+        """Compare a node's state, suspensions and resolved heights with the reference."""
+        reference, states = self._generator.reference, node.get_states()
+        check_markers(self._log, states, set(reference.frozen), self._log.recent)
+        for rollup, state in states.items():
+            require(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")
+            require(
+                state == reference.states[rollup], "A11", describe_difference(rollup, state, reference.states[rollup])
+            )
+        for listed in self._generator.genesis.rollups:
+            is_running = listed.id in states or listed.id not in node.external_rollups
+            require(is_running or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen without cause")
+            suspended = listed.id in reference.suspended
+            require(node.engine.is_suspended(listed.id) == suspended, "A13", f"wrong suspension of {listed.name}")
+            height = reference.get_resolved_height(listed.id)
+            require(
+                node.engine.get_resolved_height(listed.id) == height, "A11", f"wrong resolved height of {listed.name}"
+            )
+        for attestation in (dispute.certificate.attestation for dispute in node.engine.disputes):
+            if isinstance(attestation, VerdictAttestation):
+                is_false = (attestation.bundle_id, attestation.rollup) in reference.false_verdicts
+                require(is_false, "A12", f"a true verdict on {attestation.bundle_id.hex()} is disputed")
+        self._compare_system(dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries()))
+
+    def _compare_system(self, system: State) -> None:
+        reference = self._generator.reference
+        expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
+        expected |= {f"sequence/{p.hex()}/{channel}": number for (p, channel), number in reference.sequences.items()}
+        expected |= {
+            "held": reference.held,
+            "burned": reference.burned,
+            "state_bytes": reference.state_bytes,
+        } | reference.reserves.entries
+        for key, value in expected.items():
+            require(
+                system.get(key, 0) == value,
+                "A17" if key[0] != "s" else "A6",
+                f"{key} is {system.get(key)!r}, should be {value!r}",
+            )
+
+    def check_replay(self, subset: Iterable[RollupId]) -> None:
+        """Check that a new node reaches the same state when it replays the log with a different slice size."""
+        late = ExecutionNode(self._generator.genesis, self._generator.config.external.intersection(subset))
+        for header, items in self._generator.blocks:
+            late.execute(header, items, slice_size=100)
+        same = late.engine.commitment == self.nodes[0].engine.commitment
+        require(same, "E2", "replaying the log gave a different commitment")
+        self.compare(late)
+        check_markers(self._log, late.get_states(), set(self._generator.reference.frozen), self._log.bundles)
+
+    def check_end(self) -> None:
+        """Check that no node has pending items."""
+        for node in self.nodes:
+            require(not node.engine.pending, "A8", "items are still pending at the end")
+
+
+def describe(result: ItemResult) -> str:
+    """Format an item's result for a violation message."""
+    return f"item {result.index} is {result.status.name} {result.reason} with fee {result.fee}"
+
+
+def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
+    """Attribute a wrong result to a rule by its actual or expected reason."""
+    rules = {
+        "DEP:": "A16",
+        "TIMEOUT:": "A8",
+        "SUSPENDED:": "A13",
+        "CONTENDED": "A26",
+        "DEPOSIT_UNFUNDED": "A26",
+        "SEQUENCE": "A6",
+        "DELIVERED": "A19",
+        "NO_PROOF": "A19",
+        "RESERVE": "A24",
+    }
+    rules |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
+    reasons = (actual.reason, expected.reason)
+    return next((rule for prefix, rule in rules.items() if any(reason.startswith(prefix) for reason in reasons)), "A8")
+
+
+def describe_difference(rollup: RollupId, actual: State, expected: State) -> str:
+    """Describe the first key that differs, or return an empty string."""
+    keys = sorted(key for key in {*actual, *expected} if actual.get(key) != expected.get(key))
+    return f"rollup {rollup}: {keys[0]} is {actual.get(keys[0])!r}, should be {expected.get(keys[0])!r}" if keys else ""

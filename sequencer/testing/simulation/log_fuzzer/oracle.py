@@ -1,0 +1,115 @@
+"""Compute speculative verdicts from the reference interpreter's state.
+
+An executor votes on a bundle before earlier bundles are decided, by predicting their outcomes. The oracle does the same
+independently of the product. It supplies votes to the log generator and expected values to speculation tests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.interpreter import write_all
+from sequencer_spec.execution.legs import get_inputs, get_outputs, run_legs, select_outputs
+from sequencer_spec.execution.vm import Exports, State
+from sequencer_spec.types.attestation import compute_assumption
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.outcome import Status
+
+Predictor = Callable[[LogEntry], bool | None]
+"""Predicts whether an undecided bundle commits, or returns None to use the result of running it."""
+
+
+class VerdictOracle:
+    """A single-use pass over the unresolved items that applies each one with its predicted outcome."""
+
+    def __init__(self, reference: ReferenceInterpreter, predict: Predictor = lambda entry: None) -> None:
+        self._reference = reference
+        self._predict = predict
+        self._states: dict[RollupId, State] = {r: dict(state) for r, state in reference.base.items()}
+        self._statuses: dict[Digest, Status] = {}
+        self._links: dict[tuple[Digest, RollupId], tuple[Digest, Status, Digest]] = {}
+
+    def walk(self) -> Iterator[VerdictAttestation]:
+        """Yield each external rollup's verdict on each undecided bundle whose inputs are known, in log order."""
+        for entry in self._reference.entries:
+            if entry.bundle is None or entry.writes is not None:
+                self._apply(entry)
+            else:
+                yield from self._speculate(entry, entry.bundle)
+
+    def _apply(self, entry: LogEntry) -> None:
+        """Apply an item that is certain to commit: a message delivery or a resolved bundle."""
+        writes = entry.writes
+        if writes is None and entry.message is not None:
+            writes = self._reference.messages.compute_writes(entry.message, self._states[entry.message.destination])
+        for rollup, written in (writes or {}).items():
+            write_all(self._states[rollup], written)
+        self._record(entry, Status.COMMIT, {})
+
+    def _speculate(self, entry: LogEntry, bundle: Bundle) -> Iterator[VerdictAttestation]:
+        exports, rejections, post_states = self._run(entry, bundle)
+        status = self._predict_status(entry, bundle, rejections, post_states)
+        for rollup in bundle.rollups:
+            links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
+            inputs = get_inputs(bundle, rollup)
+            is_known = all(leg in exports for leg, _ in inputs)
+            if rollup in self._reference.rollups.external and entry.is_undecided and is_known:
+                reason = rejections.get(rollup, "")
+                verdict = Verdict.NO if reason else Verdict.YES
+                outputs = () if reason else get_outputs(bundle, rollup, exports)
+                assumption = compute_assumption(links, select_outputs(inputs, exports))
+                yield VerdictAttestation(rollup, entry.item_id, verdict, reason, outputs, assumption)
+        self._record(entry, status, exports)
+        if status is Status.COMMIT:
+            self._states.update(post_states)
+
+    def _run(
+        self, entry: LogEntry, bundle: Bundle
+    ) -> tuple[dict[int, Exports], dict[RollupId, str], dict[RollupId, State]]:
+        exports: dict[int, Exports] = {}
+        rejections: dict[RollupId, str] = {}
+        post_states: dict[RollupId, State] = {}
+        for _ in bundle.rollups:  # Each round carries outputs at least one rollup further.
+            for rollup in bundle.rollups:
+                foreign = {i: x for i, x in exports.items() if bundle.legs[i].rollup != rollup}
+                rollups = self._reference.rollups
+                run = run_legs(bundle, rollup, self._states[rollup], foreign, rollups, entry.block)
+                exports.update(run.exports)
+                post_states[rollup] = run.state
+                if run.rejection:
+                    rejections[rollup] = run.rejection
+                elif not run.is_complete:
+                    post_states.pop(rollup)
+        return exports, rejections, post_states
+
+    def _predict_status(
+        self, entry: LogEntry, bundle: Bundle, rejections: dict[RollupId, str], post_states: dict[RollupId, State]
+    ) -> Status:
+        if not entry.is_undecided:
+            return entry.status
+        commits = self._predict(entry)
+        if commits is not None and not (commits and rejections):
+            return Status.COMMIT if commits else Status.ABORT
+        waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.pending_deps]
+        can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.failed_dep is None
+        return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT
+
+    def _record(self, entry: LogEntry, status: Status, exports: dict[int, Exports]) -> None:
+        self._statuses[entry.item_id] = status
+        for rollup in entry.rollups:
+            links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
+            known = entry.exports if entry.exports and not entry.is_undecided else exports
+            wanted = get_inputs(entry.bundle, rollup) if entry.bundle and status is Status.COMMIT else []
+            self._links[entry.item_id, rollup] = (
+                entry.item_id,
+                status,
+                compute_assumption(links, select_outputs(wanted, known)),
+            )
+
+    def _get_link(self, parent: LogEntry, rollup: RollupId) -> tuple[Digest, Status, Digest]:
+        found = self._links.get((parent.item_id, rollup))
+        return found or (parent.item_id, parent.status, parent.compute_own_assumption(rollup))

@@ -1,0 +1,461 @@
+"""The catalogue of mutants, grouped by the part of the protocol that they break.
+
+Each entry gives the mutant's name, the rule that it breaks and an `Edit(pattern, replacement)` of the product
+statement that carries the comment `# mutant: NAME`. In a pattern, `$X` captures an expression and `$_` matches
+anything. `DROP` removes a call, and `NEVER` and `ALWAYS` force a condition.
+
+To add a mutant, tag a statement, add an entry, and run `scripts/mutants.py --only NAME --record` to store its seed.
+Add `--diff` to see the change. Avoid product identifiers in edits, so that the entry survives renames.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+
+from sequencer.testing.simulation import scenarios
+from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
+from sequencer.testing.simulation.mutants.runner import HALT, Mutant
+from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+
+
+def _byzantine(behaviour: str) -> SimulationOptions:
+    return SimulationOptions(byzantine=1, behaviours=(behaviour,))
+
+
+_AGREEMENT = (
+    Mutant(
+        "relayed_vote_accepted",
+        "G4",
+        Edit(
+            "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
+            "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
+        ),
+        scenario=scenarios.relayed_vote,
+        scenario_only=True,
+    ),
+    Mutant(
+        "quorum_2f_plus_1",
+        "G1",
+        Edit("$_ - $F", "2 * $F + 1"),
+        options=SimulationOptions(validators=5),
+        also_at={6: 0},
+        equivalent_at=(4,),
+    ),
+    Mutant("epoch_unsigned", "G2", Edit("epoch", "2**64 - 1")),
+    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size")),
+    Mutant(
+        "parent_too_low",
+        "P1",
+        Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
+        seed=2,
+    ),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B")),
+    Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
+    Mutant(
+        "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
+    ),
+    Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=4),
+    Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), seed=2, options=_byzantine("out_of_turn_proposer")),
+    Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
+    Mutant(
+        "skipped_nullification",
+        "V3",
+        NEVER,
+        seed=8,
+        options=_byzantine("wrong_parent_leader"),
+        scenario=scenarios.skipped_view,
+    ),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("wrong_parent_leader")),
+    Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
+    Mutant(
+        "lane_advance_unbounded",
+        "V5",
+        (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
+        seed=35,
+    ),
+    Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("timestamp_manipulator")),
+    Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
+    Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
+    # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
+    Mutant(
+        "nullify_after_finalize",
+        "V11",
+        (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()")),
+        killed_by=("V11", "I4", "I9"),
+        scenario=scenarios.restart_alone,
+        scenario_only=True,
+    ),
+    Mutant(
+        "finalize_after_nullify", "V12", Edit("RecordKind.NULLIFY not in $_", "True"), killed_by=("V12", "I4", "I9")
+    ),
+    Mutant(
+        "finalize_rederived",
+        "V12",
+        (Edit("$_ <= $_", "True"), Edit("$_ >= $_", "True")),
+        scenario=scenarios.late_notarization,
+        scenario_only=True,
+    ),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
+    Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
+)
+
+_DATA = (
+    Mutant(
+        "own_tip_not_restored",
+        "L1",
+        Edit("$_ if $_ else $NONE", "$NONE"),
+        killed_by=("I9", "L1", "D3"),
+        scenario=scenarios.restart_with_own_batch,
+        scenario_only=True,
+    ),
+    Mutant(
+        "lane_window_ignored",
+        "L1",
+        (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")),
+        seed=3,
+        killed_by=("L1", "L2"),
+    ),
+    Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
+    Mutant(
+        "no_repush",
+        "L2b",
+        Edit("$RECEIVER($A, max($_, $_))", "$RECEIVER($A, self.top.position)"),
+        killed_by=("L2b", HALT),
+        scenario=scenarios.lost_push,
+    ),
+    Mutant(
+        "have_before_persist",
+        "L4",
+        (Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), Edit("$_ // $_", "0")),
+        killed_by=("L4", "I8"),
+    ),
+    Mutant(
+        "have_with_gap",
+        "L4",
+        (
+            Edit("$POSITION != $_", "$POSITION > self.floor.position"),
+            Edit("False", "header.position not in self.chain"),
+            Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
+        ),
+        scenario=scenarios.gap_below_tip,
+        seed=2,
+    ),
+    Mutant(
+        "have_choice_not_restored",
+        "L4",
+        Edit("{**$_, **$CHOICES}", "dict($CHOICES)"),
+        scenario=scenarios.fork_above_finality,
+        scenario_only=True,
+    ),
+    Mutant(
+        "fetch_on_have",
+        "L6",
+        Edit(
+            "$TIP = $_($E.$_, $_)",
+            "$MATCH; self.fetch($E.lane, $TIP, self._state.lanes[$E.lane].floor, (peer,), 0)",
+        ),
+    ),
+    Mutant(
+        "order_depends_on_lag",
+        "O2",
+        Edit("$GET($LANE, $TIP, $START)", "$GET($LANE, $TIP, $START + (self.lag > 1 and $TIP.position > $START))"),
+        killed_by=("O2", "I5"),
+        seed=2,
+    ),
+    Mutant(
+        "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
+    ),
+    Mutant(
+        "restored_chain_not_counted",
+        "I11",
+        Edit("$_ = $_", "pass"),
+        scenario=scenarios.restart_below_the_window,
+        scenario_only=True,
+    ),
+    Mutant(
+        "header_fetch_without_backoff",
+        "I14",
+        Edit("$NOW + $_", "$NOW + 1"),
+        options=_byzantine("flooding_peer"),
+        seed=1,
+    ),
+    Mutant("faulty_sync_peer_retried", "I14", DROP, seed=4, options=_byzantine("forging_server")),
+    Mutant(
+        "delivered_with_gaps",
+        "O1",
+        Edit("[$A for $A in $LANES if $_]", "[$A or [] for $A in $LANES]"),
+        killed_by=("O1", "O2"),
+    ),
+    Mutant(
+        "only_tips_delivered",
+        "O2",
+        Edit("$_ = max(map(len, $LANES), default=0)", "$LANES = [batches[-1:] for batches in $LANES]; $MATCH"),
+    ),
+    Mutant("order_depends_on_parent", "O3", Edit("$PREFIX = $VALUE", "$PREFIX = $VALUE + header.parent_digest")),
+    Mutant(
+        "accepted_item_lost",
+        "O5",
+        (
+            Edit(
+                "$ITEMS = $_", "$MATCH; lost = [$ITEMS.pop()] if len($ITEMS) > 1 and self.top.position % 4 == 0 else []"
+            ),
+            Edit("($ID for $ITEM in $ITEMS)", "($ID for $ITEM in $ITEMS + lost)"),
+        ),
+    ),
+    Mutant(
+        "valid_bundle_rejected", "O5", Edit("isinstance($ITEM, $_)", "$MATCH and $ITEM.id[0] % 4 != self._own_index")
+    ),
+)
+
+_LIVENESS = (
+    Mutant(
+        "no_certificate_forwarding",
+        "F1",
+        (NEVER, ALWAYS, Edit("$_", "()"), Edit("entry", "None")),
+        killed_by=("F1", "F3", "F4", HALT),
+        scenario=scenarios.forwarding_deadlock,
+        scenario_only=True,
+    ),
+    Mutant("entry_not_forwarded", "F1", NEVER),
+    Mutant("entry_not_attached", "F3", Edit("entry", "None")),
+    Mutant("stale_vote_ignored", "F4", ALWAYS),
+    Mutant(
+        "state_sync_drops_certificates",
+        "D1",
+        Edit("$_", "$MATCH[:1]"),
+        killed_by=("D1", "F5"),
+        scenario=scenarios.state_sync_without_finality,
+        scenario_only=True,
+    ),
+    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
+    Mutant("nullification_not_broadcast", "F6", NEVER),
+    Mutant(
+        "runaway_backoff",
+        "T6",
+        (Edit("$A // $_", "$A"), NEVER, ALWAYS),
+        seed=30,
+        killed_by=("I12",),
+        options=msgspec.structs.replace(
+            _byzantine("silent_leader"), parameters=replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000)
+        ),
+    ),
+    Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
+    Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",)),
+    Mutant("leaders_stop_proposing", "I12", Edit("$_", "now.wall_ms > 1_700_000_045_000 or $MATCH")),
+    Mutant("no_idle_blocks", "P4", Edit("$_", "2**60"), killed_by=("I12",)),
+    Mutant("timeout_too_short", "T2", Edit("$A if $PROPOSED else $_", "$A if $PROPOSED else 1")),
+    Mutant(
+        "timeout_too_long",
+        "T2",
+        Edit("$_ if $_ else $_", "3 * $MATCH"),
+        seed=2,
+        killed_by=("T2", "T3"),
+        options=_byzantine("silent_leader"),
+    ),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=4),
+    Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
+    Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
+    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=4),
+    Mutant("vote_not_logged", "D1", DROP),
+    Mutant("certificates_not_logged", "D1", NEVER),
+    Mutant(
+        "old_epoch_wal",
+        "R1",
+        (Edit("$_ == $_", "True"), Edit("$_ == $_", "True")),
+        scenario=scenarios.log_of_another_epoch,
+        scenario_only=True,
+    ),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=6),
+)
+
+_EXECUTION = (
+    Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20")),
+    Mutant("replay_accepted", "A6", NEVER, seed=1),
+    Mutant("fee_not_burned", "A17", Edit("$BALANCE - $_", "$BALANCE")),
+    Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
+    Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
+    Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
+    Mutant("commitment_off_schedule", "E2", Edit("$_ and $A", "$A")),
+    Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),
+    Mutant("content_not_certified", "E2", NEVER),
+    Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height")),
+    Mutant("commitments_unsigned", "E2", ALWAYS),
+    Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier")),
+    Mutant("commitment_certificate_unverified", "E2", DROP, options=_byzantine("forging_certifier")),
+    Mutant("no_snapshots", "L7", NEVER),
+)
+
+_EVIDENCE = (
+    Mutant("evidence_dropped", "X3", (ALWAYS, ALWAYS), killed_by=("X3", "X1"), options=_byzantine("conflicting_voter")),
+    Mutant(
+        "double_notarize_missed",
+        "X1",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_NOTARIZE)"),
+        options=_byzantine("conflicting_voter"),
+    ),
+    Mutant(
+        "double_proposal_missed",
+        "X4",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_PROPOSAL)"),
+        seed=2,
+        options=_byzantine("equivocating_leader"),
+    ),
+    Mutant(
+        "lane_fork_missed",
+        "X5",
+        Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
+        options=_byzantine("forking_lane"),
+        seed=25,
+    ),
+)
+
+_ATOMICITY = (
+    Mutant(
+        "assumption_ignored",
+        "A9",
+        Edit("$VERDICTS.get($_)", "next(iter($VERDICTS.values()), None)"),
+        killed_by=("A8", "A9"),
+    ),
+    Mutant(
+        "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
+    ),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
+    Mutant("sequence_reused", "A6", NEVER, seed=2),
+    Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
+    Mutant(
+        "timeout_depends_on_node",
+        "A8",
+        Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(self.runner._vms) % 2)"),
+        killed_by=("A8", "E2"),
+    ),
+    Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=4),
+    Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
+    Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
+    Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
+    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
+    Mutant("no_refund", "A17", Edit("$HELD - $FEE", "-$FEE if not $HELD else 0")),
+    Mutant("timeout_charges_full_fee", "A17", NEVER, killed_by=("A8", "A13"), seed=6),
+    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
+    Mutant("write_overtakes_read", "A11", NEVER, killed_by=("A3", "A8", "A9", "A11")),
+    Mutant("embedded_bundle_times_out", "A8", NEVER, seed=5),
+    Mutant("access_set_optional", "A7", NEVER, seed=11),
+    Mutant("undeclared_leg_claims_rollup", "A7", NEVER, seed=10, killed_by=("A26",)),
+    Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
+    Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
+    Mutant("held_keys_free", "A25", Edit("$_ * ($_ + $_)", "0"), killed_by=("A8", "A17")),
+    Mutant("no_wait_ignored", "A26", NEVER),
+    Mutant("pending_limits_ignored", "A3", ALWAYS),
+    Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
+    Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0"), seed=1),
+    Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=6),
+)
+
+_WITH_EXECUTORS = SimulationOptions(external="always")
+_RESERVES = (
+    Mutant(
+        "claim_id_without_rollup",
+        "S1",
+        Edit("$TAG + $_", "$TAG"),
+        killed_by=("S2",),
+        options=SimulationOptions(epochs="always"),
+    ),
+    Mutant("bundle_reserve_unchecked", "A24", NEVER, killed_by=("I17",), seed=7, options=_WITH_EXECUTORS),
+    # The relay's own check would keep an overdraft out of the log, so both are removed.
+    Mutant(
+        "delivery_reserve_unchecked",
+        "A24",
+        (NEVER, Edit("$_ > $_", "False")),
+        killed_by=("I17",),
+        options=_WITH_EXECUTORS,
+        seed=11,
+    ),
+)
+
+_WITH_EPOCHS = SimulationOptions(epochs="always")
+_EPOCHS = (
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=2),
+    # The engine would refuse the block and stop the node, so its check is removed too.
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=4),
+    Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
+    Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
+    Mutant(
+        "unordered_items_dropped",
+        "E5",
+        NEVER,
+        killed_by=(HALT,),
+        scenario=scenarios.restart_after_unordered_batch,
+        scenario_only=True,
+    ),
+    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=1),
+    Mutant(
+        "other_epoch_accepted",
+        "E6",
+        Edit("$CURRENT if $_ else $_", "$CURRENT"),
+        killed_by=("C1",),
+        options=_WITH_EPOCHS,
+    ),
+    Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
+)
+
+_WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
+_ENCRYPTION = (
+    Mutant(
+        "shares_released_when_notarized",
+        "H7",
+        Edit("$_", "state.finality.advance(certificate)"),
+        killed_by=("I25",),
+        options=_WITH_ENCRYPTION,
+    ),
+    Mutant(
+        "rejected_bundle_decrypted",
+        "H7",
+        Edit(
+            "$ROUND($ALLOCATION, $VALID)",
+            "$ROUND($ALLOCATION, $VALID + [c for b, a in zip(bundles, self._admissions)"
+            " if isinstance(a, Rejection) and (c := self._verify(_Admitted(b, 0)))])",
+        ),
+        killed_by=("I25",),
+        options=_WITH_ENCRYPTION,
+    ),
+    Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
+    Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
+    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=1),
+    Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
+    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
+    Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
+    Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
+)
+
+GROUPS: dict[str, tuple[Mutant, ...]] = {
+    "agreement": _AGREEMENT,
+    "data": _DATA,
+    "liveness": _LIVENESS,
+    "execution": _EXECUTION,
+    "evidence": _EVIDENCE,
+    "reserves": _RESERVES,
+    "epochs": _EPOCHS,
+    "encryption": _ENCRYPTION,
+    "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
+}
+MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
+
+VOTE_LOG_EDITS = {
+    "newest_records_dropped": Edit(
+        "$CONTENT($MARK, $RECORDS, $A, $B, $C)", "$CONTENT($MARK, $RECORDS[:-3], $A, $B, $C)"
+    ),
+    "rotation_drops_votes": Edit("$_", "[]"),
+    "torn_tail_not_truncated": DROP,
+}
+"""Bugs in the file-backed vote log, keyed by tag. Each has a directed test that restarts a real store."""

@@ -1,0 +1,151 @@
+"""Run a mutant until a checker reports a violation, then repeat that run without the mutant as a control.
+
+A run is a seeded simulation, a directed scenario, or a seeded external-rollup case (`simulation.external`). The
+mutant is killed if the first violation names an expected rule and the control run passes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
+from dataclasses import KW_ONLY, dataclass, field, replace
+from functools import cache
+
+import msgspec
+
+from sequencer.testing.simulation.log_fuzzer.case import run_case
+from sequencer.testing.simulation.log_fuzzer.checks import InvariantError
+from sequencer.testing.simulation.mutants.edits import Edit, apply_edits
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.scenarios import PASSED, DirectedScenario, run_scenario
+
+HALT = "HALT"
+"""Reported in place of a rule id when a scenario fails to complete although no checker found a violation."""
+LIVENESS_RULES = frozenset({HALT, "I12", "I13"})
+DEFAULT_MAX_SEEDS = 2_000
+EQUIVALENCE_SEEDS = 40
+"""Number of seeds that a mutant must pass at a committee size where it is equivalent to the original."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mutant:
+    """A deliberate bug that breaks the specification rule `rule`."""
+
+    name: str
+    rule: str
+    edit: Edit | tuple[Edit, ...]
+    """A single edit applies at the tag NAME. Several edits apply at NAME.1, NAME.2 and so on."""
+    _: KW_ONLY
+    killed_by: tuple[str, ...] = ()
+    """Rules whose violation counts as a kill. The default is `rule` alone."""
+    seed: int = 0
+    """A seed that killed the mutant before. It is tried first."""
+    options: SimulationOptions = field(default_factory=SimulationOptions)
+    scenario: DirectedScenario | None = None
+    """A directed scenario that kills the mutant."""
+    scenario_only: bool = False
+    """Whether random seeds are too unlikely to trigger the bug, so that only `scenario` is run."""
+    external: bool = False
+    """Whether seeds select external-rollup cases instead of simulations."""
+    also_at: Mapping[int, int] = field(default_factory=dict)
+    """Further committee sizes at which the mutant must be killed, each with the seed to try first."""
+    equivalent_at: tuple[int, ...] = ()
+    """Committee sizes at which the edit does not change behaviour, so that no checker may report it."""
+
+    @property
+    def edits(self) -> dict[str, Edit]:
+        """The edits, keyed by tag."""
+        if isinstance(self.edit, Edit):
+            return {self.name: self.edit}
+        return {f"{self.name}.{number}": edit for number, edit in enumerate(self.edit, 1)}
+
+    @property
+    def expected_rules(self) -> tuple[str, ...]:
+        """The rules whose violation counts as a kill."""
+        return self.killed_by or (self.rule,)
+
+    def apply(self) -> AbstractContextManager[None]:
+        """Return a context in which the product has this bug. Forked worker processes inherit it."""
+        return apply_edits(self.edits)
+
+
+@dataclass(frozen=True, slots=True)
+class MutantResult:
+    """The result of running one mutant at one committee size."""
+
+    name: str
+    validators: int
+    status: str
+    """One of "killed", "equivalent", "survived", "wrong rule" and "control failed"."""
+    seed: int | None = None
+    """The seed that produced a violation, if any."""
+    rule: str = ""
+    """The first rule that was violated, if any."""
+    detail: str = ""
+
+    @property
+    def passed(self) -> bool:
+        """Whether the checkers behaved as the catalogue expects."""
+        return self.status in ("killed", "equivalent")
+
+
+def run_mutant(mutant: Mutant, max_seeds: int = DEFAULT_MAX_SEEDS) -> list[MutantResult]:
+    """Run a mutant at each of its committee sizes, trying the recorded seed and then the seeds below `max_seeds`."""
+    if mutant.scenario_only:
+        return [run_mutant_scenario(mutant)]
+    sizes = {mutant.options.validators: mutant.seed, **mutant.also_at}
+    results = [_search(mutant, size, seed, max_seeds) for size, seed in sizes.items()]
+    for size in mutant.equivalent_at:
+        result = _search(mutant, size, 0, min(max_seeds, EQUIVALENCE_SEEDS))
+        results.append(replace(result, status="wrong rule" if result.rule else "equivalent"))
+    return results
+
+
+def run_mutant_scenario(mutant: Mutant) -> MutantResult:
+    """Run the mutant's directed scenario, which it must have, with and without the mutant."""
+    assert mutant.scenario is not None
+    with mutant.apply():
+        outcome = run_scenario(mutant.scenario)
+    if outcome == PASSED:
+        return MutantResult(mutant.name, mutant.options.validators, "survived")
+    rule = outcome.rules[0] if outcome.rules else HALT
+    status = _classify(mutant, rule, run_scenario(mutant.scenario) == PASSED)
+    return MutantResult(mutant.name, mutant.options.validators, status, None, rule, outcome.detail)
+
+
+def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) -> MutantResult:
+    options = msgspec.structs.replace(mutant.options, validators=validators)
+    result = MutantResult(mutant.name, validators, "survived")
+    for seed in dict.fromkeys((first_seed, *range(max_seeds))):
+        with mutant.apply():
+            rule, detail = _find_violation(seed, options, mutant.external)
+        if rule:
+            status = _classify(mutant, rule, _control_passes(seed, options, mutant.external))
+            result = MutantResult(mutant.name, validators, status, seed, rule, detail)
+            if status != "wrong rule":  # A bug can break several rules, and the seed decides which one comes first.
+                break
+    return result
+
+
+def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tuple[str, str]:
+    """Return the rule and description of the seed's first violation, or two empty strings."""
+    if external:
+        try:
+            run_case(seed)
+        except InvariantError as error:
+            return error.rule, error.detail
+        return "", ""
+    violations = run_seed(seed, options).violations
+    return (violations[0].rule, violations[0].detail) if violations else ("", "")
+
+
+@cache
+def _control_passes(seed: int, options: SimulationOptions, external: bool) -> bool:
+    return not _find_violation(seed, options, external)[0]
+
+
+def _classify(mutant: Mutant, rule: str, control_passed: bool) -> str:
+    if not control_passed:
+        return "control failed"
+    return "killed" if rule in mutant.expected_rules else "wrong rule"

@@ -1,0 +1,126 @@
+"""Simulated operators who change the committee during a run with epochs (K1, K2, K4).
+
+Each operator controls one stake account, acts once, and resends its operations until they are final. Byzantine
+validators unbond and rotate their keys too, as they would to escape slashing. No combination of the actions can give
+faulty validators more than the tolerated power F in any committee.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+
+from sequencer.protocol.chain.staking import make_registration
+from sequencer.protocol.codec import encode
+from sequencer.protocol.host.events import KeysAdded
+from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.testing.simulation.byzantine.adversary import RecordingSigner
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US
+from sequencer.testing.simulation.faults.roles import Roles
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
+from sequencer.testing.simulation.workload import FOREVER
+
+LAST_ACTION_US = HEAL_US // 2
+"""An action takes effect two epochs later, which should often be while faults are still active."""
+MIN_COMMITTEE_SIZE = 4
+"""Departures that would leave fewer validators wait (K1)."""
+
+
+def make_hosts(scheme: SimulatedScheme, node: int) -> list[SimulatedSigner]:
+    """Return the keys of a node's three libp2p hosts."""
+    return [scheme.make_signer(f"{host}{node}") for host in ("votes", "data", "open")]
+
+
+class Operators:
+    """Draws the actions of one run and submits their operations."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        scheme: SimulatedScheme,
+        history: RunHistory,
+        reference: ReferenceInterpreter,
+        nodes: Sequence[SimulatedNode],
+    ) -> None:
+        self._scheduler = scheduler
+        self._rng = rng
+        self._scheme = scheme
+        self._history = history
+        self._reference = reference
+        self._nodes = nodes
+        self._unit = history.genesis.parameters.stake_unit
+        self._powers = [each.power for each in history.genesis.validators]
+        self._sequences: Counter[Address] = Counter()
+
+    def start(self, roles: Roles) -> None:
+        """Schedule the actions. A candidate is a full node that either joins or replaces a validator's hosts."""
+        faulty = roles.byzantine | roles.unreliable
+        idle = self._rng.sample(range(len(self._powers)), len(self._powers))
+        for candidate in range(len(self._powers), len(self._nodes)):
+            movable = [node for node in idle if node not in roles.byzantine]
+            if movable and self._rng.random() < 0.4:
+                idle.remove(movable[0])
+                self._scheduler.call_at(self._draw_time(), self._register, movable[0], candidate)
+            else:
+                self._scheduler.call_at(self._draw_time(), self._join, candidate)
+        leavers: set[int] = set()
+        for node in idle:
+            action = self._rng.choice(("stay", "rotate", "unbond", "unbond", "bond"))
+            if action == "rotate":
+                self._scheduler.call_at(self._draw_time(), self._register, node, node)
+            elif action == "unbond" and self._may_leave({*leavers, node} - faulty, faulty):
+                leavers.add(node)
+                self._scheduler.call_at(self._draw_time(), self._sign, node, "unbond", self._powers[node] * self._unit)
+            elif action == "bond" and node not in faulty:
+                self._scheduler.call_at(self._draw_time(), self._sign, node, "bond", self._unit)
+
+    def _draw_time(self) -> int:
+        return self._rng.randint(SECOND // 2, LAST_ACTION_US)
+
+    def _may_leave(self, leavers: set[int], faulty: frozenset[int]) -> bool:
+        """Return whether the faulty power stays within F even if all `leavers` go and nobody joins."""
+        remaining = sum(power for node, power in enumerate(self._powers) if node not in leavers)
+        remaining = max(remaining, min(MIN_COMMITTEE_SIZE, len(self._powers)))
+        return sum(self._powers[node] for node in faulty) <= (remaining - 1) // 3
+
+    def _join(self, node: int) -> None:
+        self._sign(node, "bond", self._unit)
+        self._register(node, node)
+
+    def _register(self, owner: int, index: int) -> None:
+        """Give the node `index` new keys, and register them and its hosts for the account of `owner`."""
+        node, name = self._nodes[index], f"val{owner} on node {index}"
+        signer = self._scheme.make_signer(name)
+        secrets = [sha256(f"{name} {use}".encode()).digest() for use in ("l1", "decryption")]
+        is_recorded = isinstance(node.config.keys[0].signer, RecordingSigner)
+        keys = PrivateKeys(RecordingSigner(signer, self._history) if is_recorded else signer, *secrets)
+        self._history.owners[signer.public_key] = index
+        node.config = replace(node.config, keys=(*node.config.keys, keys))
+        node.handle(KeysAdded(keys))
+        account, hosts = self._scheme.make_signer(f"val{owner}").public_key, make_hosts(self._scheme, index)
+        registration = make_registration(self._history.genesis.chain_id, account, f"val{owner}", keys, hosts)
+        self._sign(owner, "set_keys", encode(registration))
+
+    def _sign(self, owner: int, name: str, argument: Argument) -> None:
+        signer = self._scheme.make_signer(f"val{owner}")
+        account = signer.public_key
+        leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, (argument,)),), None)
+        bundle = Bundle(self._history.genesis.chain_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,))
+        self._sequences[account] += 1
+        self._submit(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
+
+    def _submit(self, signed: SignedBundle) -> None:
+        if self._reference.sequences.get((signed.bundle.payer, 0), 0) <= signed.bundle.sequence:
+            self._rng.choice(self._nodes).submit(self._scheduler.now_us + signed.bundle.sequence, (signed.item_bytes,))
+            self._scheduler.call_after(RETRY_US, self._submit, signed)

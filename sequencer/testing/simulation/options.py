@@ -1,0 +1,155 @@
+"""The options of a simulation, and the random protocol parameters that each seed uses by default."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+from typing import Literal
+
+from msgspec import Struct
+
+from sequencer.protocol.codec import U32_MAX
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
+from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
+
+SIMULATED_SECONDS = 60
+"""The virtual duration of a run. Faults occur only in the first half."""
+
+SIMULATION_PARAMETERS = Parameters(
+    view_timeout_base_ms=400,
+    max_view_timeout_ms=600,
+    pace_ms=600,
+    idle_ms=1_200,
+    batch_interval_ms=100,
+    have_interval_ms=150,
+    fetch_retry_ms=250,
+    batch_target_bytes=131_072,
+    max_batch_bytes=262_144,
+    snapshot_interval_heights=16,
+    commitment_interval_ms=2_000,
+)
+"""Long intervals keep the event count low, and frequent snapshots exercise recovery."""
+EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
+"""Even the longest leaves time for three epoch changes after the faults have ended."""
+UNBONDING_MS = 30_000
+"""Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
+
+
+def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
+    """Draw protocol parameters. Some timeouts are deliberately too short, so that views also fail without faults.
+
+    The liveness check (I12) expects three blocks within ten seconds of the last fault, even after `max_faulty`
+    consecutive faulty leaders. The timeouts therefore shrink as `max_faulty` grows.
+    """
+    max_timeout_ms = 1_440 // (2 + max_faulty)
+    # Attestations keep the chain busy, so the shortest timeout would double the cost of a run with executors.
+    timeout_ms = min(rng.choice((250 if has_executors else 80, 250, 400)), max_timeout_ms)
+    # Short retention forces lagging validators to use state sync. Executors cannot, so their runs have it less often.
+    retain_heights = rng.choice((10_000 if has_executors else 6, 12, 10_000))
+    return replace(
+        SIMULATION_PARAMETERS,
+        view_timeout_base_ms=timeout_ms,
+        max_view_timeout_ms=max_timeout_ms,
+        # A pace above three timeouts would make every view time out.
+        pace_ms=min(rng.choice((400, 800, 1_000)), 2 * timeout_ms),
+        idle_ms=rng.choice((1_300, 1_600, 1_800)) * 3 // (2 + max_faulty),
+        max_lane_advance=rng.choice((4, 8)),
+        retain_heights=retain_heights,
+        snapshot_interval_heights=min(retain_heights, 16),
+        lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
+        lane_window_slack=1,
+    )
+
+
+class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
+    """The settings that all seeds of a campaign share."""
+
+    validators: int = 4
+    """Size of the committee, 2..128."""
+    powers: tuple[int, ...] = ()
+    """Voting power of each validator; empty means 1 each."""
+    faults: tuple[str, ...] = ALL_FAULTS
+    """The allowed kinds of fault. Each seed enables a random subset."""
+    parameters: Parameters | None = None
+    """The protocol's times and limits; None draws them per seed."""
+    byzantine: int = 0
+    """The number of Byzantine validators. Each seed chooses them, within the tolerated power if possible."""
+    behaviours: tuple[str, ...] = ()
+    """The allowed Byzantine behaviours. An empty tuple allows all of them."""
+    external: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have external rollups and their executors. "mixed" selects the odd seeds."""
+    epochs: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have short epochs and a changing committee. "mixed" selects the seeds that leave 2 modulo 3."""
+    encrypted: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have encrypted bundles. "mixed" selects the seeds that leave 3 or 4 modulo 5."""
+
+    plan: tuple[Fault, ...] | None = None
+    """A fixed list of faults to inject. If None, each seed generates its own."""
+
+    def has_external(self, seed: int) -> bool:
+        """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
+        is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
+        return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
+
+    def has_epochs(self, seed: int) -> bool:
+        """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
+        is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
+        is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
+        return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
+
+    def has_encrypted(self, seed: int) -> bool:
+        """Return whether the seed has encrypted bundles, which a chosen behaviour that needs them implies."""
+        is_chosen = any(BEHAVIOURS[name].needs_encrypted for name in self.behaviours)
+        return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
+
+    def has_l1(self, seed: int) -> bool:
+        """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""
+        return self.has_epochs(seed) and seed % 100 >= 50
+
+    def count_nodes(self, seed: int) -> int:
+        """Return the number of nodes that are or can become validators."""
+        return self.validators + CANDIDATE_COUNT * self.has_epochs(seed)
+
+    def get_powers(self) -> tuple[int, ...]:
+        """Return the voting power of each validator."""
+        return self.powers or (1,) * self.validators
+
+    def count_tolerated_faulty(self) -> int:
+        """Return the largest number of faulty validators that the committee tolerates, or 1 if it tolerates none."""
+        powers = self.get_powers()
+        left, count = (sum(powers) - 1) // 3, 0
+        for power in sorted(powers):
+            left -= power
+            count += left >= 0
+        return max(1, count)
+
+    def allows_unreliable(self) -> bool:
+        """Return whether the committee tolerates unreliable hardware in addition to its Byzantine validators."""
+        powers = sorted(self.get_powers())
+        return sum(powers[: self.byzantine + 1]) <= (sum(powers) - 1) // 3
+
+    def verify(self) -> None:
+        """Raise `LocalError`, naming the option, if an option is invalid."""
+        if not 2 <= self.validators <= MAX_COMMITTEE_SIZE:
+            raise LocalError(f"validators: must be 2..{MAX_COMMITTEE_SIZE}, got {self.validators}")
+        if self.powers and len(self.powers) != self.validators:
+            raise LocalError(f"powers: must be {self.validators} numbers, got {len(self.powers)}")
+        if not all(1 <= power <= U32_MAX for power in self.powers):
+            raise LocalError(f"powers: must each be 1..{U32_MAX}")
+        for name in (*self.faults, *(fault.kind for fault in self.plan or ())):
+            if name not in CATALOGUE:
+                raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
+        if not 0 <= self.byzantine <= self.validators:
+            raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
+        for name in self.behaviours:
+            if name not in BEHAVIOURS:
+                raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
+        for fault in self.plan or ():
+            size = self.count_nodes(2) + EXECUTOR_COUNT * CATALOGUE[fault.kind].targets_executors
+            if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
+                raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")
+            CATALOGUE[fault.kind].verify(fault)

@@ -1,0 +1,109 @@
+"""Run the executable specification on the node's objects, as the oracle of the simulator and the property tests.
+
+The two implementations share no types, so objects cross as their encodings. The specification takes over the results of
+the node's stateless checks, because simulations use a cheaper signature scheme. Conformance vectors test those checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from typing import Any
+
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode as decode_node_object
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.accusation import Accusation
+from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.inbox import ListedEntry
+from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer_spec.encoding import decode
+from sequencer_spec.encoding import encode as encode_spec_object
+from sequencer_spec.execution.commitment import compute_commitment
+from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.types import (
+    attestation,
+    block,
+    bundle,
+    cross_rollup,
+    encryption,
+    genesis,
+    inbox,
+    item,
+    outcome,
+    staking,
+)
+
+
+@lru_cache(maxsize=1_024)
+def _decode(data: bytes, annotation: Any) -> Any:
+    return decode(data, annotation)
+
+
+def translate(value: object, annotation: Any) -> Any:
+    """Return one of the node's wire objects as the specification's type `annotation`."""
+    return _decode(encode(value), annotation)
+
+
+def _translate_item(checked: CheckedItem) -> item.CheckedItem:
+    if isinstance(checked, Rejection):
+        return outcome.Rejection(outcome.Reason(checked.reason.value))
+    if isinstance(checked, SignedBundle):
+        return item.SignedBundle(translate(checked.bundle, bundle.Bundle), checked.signatures)
+    if isinstance(checked, ExecutorCertificate):
+        attested = translate(checked.attestation, attestation.Attestation)
+        return attestation.ExecutorCertificate(attested, checked.signers, checked.signatures)
+    if isinstance(checked, Accusation):
+        accusation: staking.Accusation = translate(checked, staking.Accusation)
+        return accusation
+    if isinstance(checked, ListedEntry):
+        return inbox.ListedEntry(checked.index, checked.entry.to_bytes(), checked.rollup is not None)
+    if isinstance(checked, CertifiedSegment):
+        segment = checked.segment
+        body = inbox.InboxBody(
+            checked.epoch, segment.first_index, segment.previous_hash, segment.entries, checked.signers
+        )
+        entries: list[Any] = [(data, _translate_item(entry)) for data, entry in checked.items]
+        return item.CertifiedSegment(body, tuple(entries))
+    assert isinstance(checked, MessageDelivery), "the specification has no EVM"
+    delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
+    return delivery
+
+
+class ReferenceInterpreter(Interpreter):
+    """The specification's interpreter, which executes every rollup, including the external ones."""
+
+    def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
+        """`check_plaintext` replaces the specification's checks of H5, which accept only real signatures."""
+        super().__init__(translate(network, genesis.Genesis))
+        self._check_plaintext = check_plaintext
+
+    def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
+        if self._check_plaintext is None:
+            return super().check_plaintext(data, encrypted)
+        outer = decode_node_object(encode_spec_object(encrypted), Bundle, "bundle")
+        return _translate_item(self._check_plaintext(data, outer))
+
+    def apply(
+        self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()
+    ) -> tuple[ItemResult, ...]:
+        """Apply a block and return each item's result."""
+        self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
+        position = BlockPosition(header.height, header.time_ms, header.is_closing)
+        results = self.apply_block(
+            position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
+        )
+        return tuple(
+            ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
+        )
+
+    def compute_commitment_digest(self, parent: Digest) -> Digest:
+        """Return the digest of the latest block's commitment, given the previous one. This hashes every state."""
+        return compute_commitment(self, translate(self._header, block.BlockHeader), parent).digest

@@ -1,0 +1,197 @@
+"""Run a range of seeds (a campaign) in worker processes and aggregate the results.
+
+Results are aggregated in seed order, so the totals and the combined trace hash do not depend on the number of workers.
+"""
+
+from __future__ import annotations
+
+import gc
+import time
+import traceback
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, field
+from hashlib import sha256
+from statistics import median
+
+from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.simulator import SeedResult, Simulation
+
+Mutate = Callable[[], AbstractContextManager[object]]
+"""A function that returns a context manager in which a mutant is applied."""
+
+
+MIN_SEEDS_ENABLED = 200
+"""A fault must be enabled in this many seeds before it can be reported as ineffective."""
+
+
+@dataclass(frozen=True, slots=True)
+class Campaign:
+    """Which seeds to run, and how."""
+
+    first_seed: int
+    end_seed: int
+    """The first seed that is not run."""
+    options: SimulationOptions
+    workers: int = 1
+    """The number of worker processes. With 1, the seeds run in the calling process."""
+
+
+@dataclass(slots=True)
+class CampaignResult:
+    """The sum over all seeds of a campaign."""
+
+    seeds: int = 0
+    simulated_seconds: float = 0.0
+    heights: list[int] = field(default_factory=list)
+    epoch_changes: int = 0
+    transactions_final: int = 0
+    bundles_committed: int = 0
+    bundles_aborted: int = 0
+    restarts: int = 0
+    evidence: int = 0
+    """The number of offences for which correct validators stored evidence."""
+    seeds_with_evidence: int = 0
+    event_count: int = 0
+    cpu_seconds: float = 0.0
+    """CPU time of the seeds themselves, over all workers."""
+    violations: list[tuple[int, Violation]] = field(default_factory=list)
+    fired: Counter[str] = field(default_factory=Counter)
+    external: Counter[str] = field(default_factory=Counter)
+    """What the seeds with external rollups exercised."""
+    encrypted: Counter[str] = field(default_factory=Counter)
+    """The encrypted bundles by outcome."""
+    seeds_enabled: Counter[str] = field(default_factory=Counter)
+    """For each fault and behaviour, the number of seeds that enabled it."""
+    seeds_fired: Counter[str] = field(default_factory=Counter)
+    """For each fault and behaviour, the number of seeds in which it affected a correct validator."""
+    failures: list[SeedResult] = field(default_factory=list)
+    """The results of the seeds with violations."""
+    _hashes: list[str] = field(default_factory=list)
+
+    def add(self, result: SeedResult, cpu_seconds: float) -> None:
+        """Add one seed's result. Results must be added in seed order."""
+        self.seeds += 1
+        self.simulated_seconds += result.simulated_seconds
+        self.heights.append(result.heights)
+        self.epoch_changes += result.epoch_changes
+        self.transactions_final += result.transactions_final
+        self.bundles_committed += result.bundles_committed
+        self.bundles_aborted += result.bundles_aborted
+        self.restarts += result.restarts
+        self.evidence += result.evidence
+        self.seeds_with_evidence += result.evidence > 0
+        self.event_count += result.event_count
+        self.cpu_seconds += cpu_seconds
+        self.violations.extend((result.seed, violation) for violation in result.violations)
+        self.fired.update(result.fired)
+        self.external.update(result.external)
+        self.encrypted.update(result.encrypted)
+        self.seeds_enabled.update(result.enabled)
+        self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
+        self._hashes.append(result.trace_hash)
+        if result.violations:
+            self.failures.append(result)
+
+    def get_trace_hash(self) -> str:
+        """Return the hash over all seeds' trace hashes, in the order of seeds."""
+        return sha256("".join(self._hashes).encode()).hexdigest()
+
+    def get_ineffective(self) -> list[str]:
+        """Return the faults and behaviours that affected a correct validator in fewer than half of their seeds."""
+        return [
+            kind
+            for kind, count in sorted(self.seeds_enabled.items())
+            if count >= MIN_SEEDS_ENABLED and 2 * self.seeds_fired[kind] < count
+        ]
+
+    def to_json(self) -> dict[str, object]:
+        """Return the fields of `simulate --json`; seeds_per_minute counts CPU minutes."""
+        return {
+            "seeds": self.seeds,
+            "simulated_seconds": round(self.simulated_seconds, 3),
+            "heights": sum(self.heights),
+            "median_heights": median(self.heights) if self.heights else 0,
+            "epoch_changes": self.epoch_changes,
+            "transactions_final": self.transactions_final,
+            "bundles_committed": self.bundles_committed,
+            "bundles_aborted": self.bundles_aborted,
+            "restarts": self.restarts,
+            "evidence": self.evidence,
+            "seeds_with_evidence": self.seeds_with_evidence,
+            "cpu_seconds": round(self.cpu_seconds, 3),
+            "seeds_per_minute": round(60 * self.seeds / self.cpu_seconds, 1) if self.cpu_seconds else 0,
+            "violations": [
+                {"seed": seed, "rule": violation.rule, "height": violation.number}
+                for seed, violation in self.violations
+            ],
+            "external": dict(sorted(self.external.items())),
+            "encrypted": dict(sorted(self.encrypted.items())),
+            "fired": dict(sorted(self.fired.items())),
+            "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
+            "seeds_fired": dict(sorted(self.seeds_fired.items())),
+            "ineffective": self.get_ineffective(),
+            "trace_hash": self.get_trace_hash(),
+        }
+
+
+def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
+    """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
+    with deferred_gc(), mutate() if mutate is not None else nullcontext():
+        return _run(Simulation(seed, options))
+
+
+def _run(simulation: Simulation) -> SeedResult:
+    try:
+        return simulation.run()
+    except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
+        last = traceback.extract_tb(error.__traceback__)[-1]
+        detail = f"{type(error).__name__}: {error} at {last.name}, line {last.lineno} of {last.filename}"
+        return simulation.stop("RAISED", detail)
+
+
+@contextmanager
+def deferred_gc() -> Iterator[None]:
+    """Disable garbage collection inside the context, and collect only the new objects on exit.
+
+    A run frees little memory before it ends, so periodic collections would be wasted. Its event limit bounds its
+    memory.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    gc.freeze()
+    try:
+        yield
+    finally:
+        gc.collect()
+        gc.unfreeze()
+        if was_enabled:
+            gc.enable()
+
+
+def simulate(campaign: Campaign, on_seed: Callable[[SeedResult], None] | None = None) -> CampaignResult:
+    """Run all seeds of `campaign`, passing each result to `on_seed` in seed order."""
+    total = CampaignResult()
+    for result, cpu_seconds in _run_all(campaign):
+        total.add(result, cpu_seconds)
+        if on_seed is not None:
+            on_seed(result)
+    return total
+
+
+def _run_all(campaign: Campaign) -> Iterator[tuple[SeedResult, float]]:
+    seeds: Sequence[int] = range(campaign.first_seed, campaign.end_seed)
+    if campaign.workers <= 1 or len(seeds) <= 1:
+        yield from (_run_timed(seed, campaign.options) for seed in seeds)
+        return
+    with ProcessPoolExecutor(campaign.workers) as pool:
+        yield from pool.map(_run_timed, seeds, [campaign.options] * len(seeds), chunksize=4)
+
+
+def _run_timed(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:
+    start = time.process_time()
+    result = run_seed(seed, options)
+    return result, time.process_time() - start

@@ -1,0 +1,580 @@
+"""Drive one replica with a simulated disk, network and clock, and report its actions to an observer.
+
+This is the simulator's counterpart of `sequencer.node`. It performs the replica's effects in order. Effects that follow
+a write wait until the write is synced, and one sync covers all waiting writes (group commit, G5). `PersistEpoch` is a
+barrier and has a sync of its own (E5). A crash discards the
+replica, the waiting effects and some of the unsynced records.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.host.effects import (
+    BanPeer,
+    Broadcast,
+    CheckItems,
+    Continue,
+    Effect,
+    InstallSnapshot,
+    LoadBatches,
+    LoadBlocks,
+    LoadEpochChanges,
+    LoadSnapshot,
+    LoadSnapshotChunk,
+    PersistBatch,
+    PersistBlock,
+    PersistClaims,
+    PersistEpoch,
+    PersistEpochChange,
+    PersistVote,
+    PublishExecutorVotes,
+    PublishItems,
+    RaiseAlarm,
+    RespondToSubmission,
+    SaveSnapshot,
+    Send,
+    StoreCommitmentCertificate,
+    StoreEvidence,
+    StoreExecution,
+    UpdateMembership,
+)
+from sequencer.protocol.host.events import (
+    BatchesLoaded,
+    Continued,
+    Event,
+    ExecutorVotesReceived,
+    ItemsChecked,
+    ItemsGossiped,
+    ItemsSubmitted,
+    MessageReceived,
+    PeerConnected,
+    PeerDisconnected,
+    SnapshotInstalled,
+    TimerFired,
+)
+from sequencer.protocol.host.peer_messages import GetEpochChanges, PeerMessage
+from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import Instant, PublicKey
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from sequencer.testing.simulation.runtime.clock import NodeClock
+from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
+from sequencer.testing.simulation.runtime.follower_server import REQUEST_TYPES, SimulatedFollowerServer
+from sequencer.testing.simulation.runtime.network import Link, Route, SimulatedNetwork
+from sequencer.testing.simulation.runtime.peers import PeerDirectory
+from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
+from sequencer.testing.simulation.runtime.store import SimulatedSnapshot, SimulatedStore, StoreRecord
+
+SYNC_US = (300, 3 * MILLISECOND)
+"""The range of the duration of a sync on a healthy disk."""
+MAX_CHECK_US = 5 * MILLISECOND
+"""The longest time that the simulated worker threads need to validate items."""
+PROBE_US = 2_000 * MILLISECOND
+
+_RECORDS = frozenset({PersistVote, PersistBatch, PersistBlock, PersistClaims, PersistEpochChange, PersistEpoch})
+"""The effects that need no further action after the sync."""
+_PERSIST = _RECORDS | {InstallSnapshot}
+
+
+class Observer:
+    """Hooks that a simulated node calls as it runs. Subclasses override the hooks that they need.
+
+    Peers are named by node number, except inside events and effects, which use ids.
+    The `*_types` attributes restrict the corresponding hook to instances of the listed types.
+    """
+
+    sent_types: ClassVar[tuple[type, ...]] = (object,)
+    received_types: ClassVar[tuple[type, ...]] = (object,)
+    effect_types: ClassVar[tuple[type, ...]] = (object,)
+    stored_types: ClassVar[tuple[type, ...]] = (object,)
+
+    def on_boot(self, node: SimulatedNode) -> None:
+        """The node is about to load its store."""
+
+    def on_started(self, node: SimulatedNode) -> None:
+        """The replica has been restored from the store and is about to start."""
+
+    def on_crash(self, node: SimulatedNode) -> None:
+        """The node crashed. `on_durable` has already reported the records that survived."""
+
+    def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
+        """The replica returned `effects`, which have not been performed yet. `event` is None at startup."""
+
+    def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
+        """The replica returned this effect. Called for each effect before `on_handled`."""
+
+    def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
+        """These records, in write order, were synced or survived a crash."""
+
+    def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
+        """This block store record became durable. Called for each record after `on_durable`."""
+
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
+        """The node sent a message to `peer`, or broadcast it if `peer` is None. The message may still be lost."""
+
+    def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
+        """The node is about to handle a message from `peer`."""
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        """The node executed a block."""
+
+    def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
+        """The node installed a peer's snapshot of the state after `header` (R2)."""
+
+    def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
+        """The node stored a newer commitment certificate."""
+
+    def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
+        """The node stored evidence against a validator."""
+
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        """The node responded to a client."""
+
+    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
+        """The node bans `peer`."""
+
+    def on_alarm(self, node: SimulatedNode, reason: str) -> None:
+        """The node detected more faulty voting power than the protocol tolerates."""
+
+    def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
+        """The replica raised an error and the node stopped."""
+
+
+@dataclass(slots=True)
+class Environment:
+    """The services that all nodes of a simulation share."""
+
+    scheduler: Scheduler
+    seed: str
+    """The seed from which each node derives its own random stream."""
+    network: SimulatedNetwork
+    observer: Observer
+    publish: Callable[[int, ItemsGossiped | ExecutorVotesReceived], None]
+    """Gossip items or executor votes from the node with the given index to the other nodes."""
+    wall_base_ms: int
+    """Wall clock at virtual time 0."""
+    check_item: Callable[[bytes], CheckedItem]
+    """The stateless checks of one item."""
+    owners: dict[PublicKey, int] = field(default_factory=dict)
+    """The node that holds each consensus key. By default, a validator's id is its node number."""
+
+
+@dataclass(eq=False, slots=True)
+class SlowSync:
+    """A disk that takes up to `max_extra_us` more for each sync."""
+
+    rng: random.Random
+    max_extra_us: int
+    on_slow: Callable[[], None]
+
+
+class SimulatedNode:
+    """One node process. Its store survives a crash, and its replica is rebuilt by `boot`."""
+
+    def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
+        self.index = index
+        self.store = SimulatedStore()
+        self.replica: Replica | None = None
+        self.is_running = False
+        self.clock = NodeClock(environment.scheduler, environment.wall_base_ms + wall_offset_ms)
+        self.sync_us = SYNC_US
+        """The minimum and maximum duration of a disk sync when no fault is active."""
+        self.slow_syncs: list[SlowSync] = []
+        """Faults that slow every sync."""
+        self.on_disk_full: Callable[[], None] | None = None
+        """While set, the disk is full and this callback, which stops the node, runs in place of a sync."""
+        self.scheduled_crash: ScheduledCrash | None = None
+        self.is_paused = False
+        """Whether the process is suspended. Events are queued until it resumes."""
+        self.snapshots_installed = 0
+        """The number of times that the node caught up by state sync."""
+        self.blocks_pruned = 0
+        self._inbox: deque[tuple[Callable[..., None], tuple[object, ...]]] = deque()
+        self._on_late: Callable[[], None] | None = None
+        self._environment = environment
+        self._scheduler = environment.scheduler
+        self._rng = random.Random(f"{environment.seed}/node/{index}")
+        self.config = config
+        self.directory = PeerDirectory(environment.owners, config.genesis.committee.size)
+        self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
+        self._incarnation = 0
+        self._waiting: list[Effect] = []
+        self._is_syncing = False
+        self._timer_us: int | None = None
+        """When the next TimerFired is scheduled."""
+        self._timer_ms = 0
+        """The monotonic time for which that event is scheduled."""
+        self._actions: dict[type, Callable[..., None]] = {
+            Send: self._on_send,
+            Broadcast: self._on_broadcast,
+            StoreExecution: self._on_store_execution,
+            StoreCommitmentCertificate: self._on_store_certificate,
+            StoreEvidence: self._on_store_evidence,
+            SaveSnapshot: self._on_save_snapshot,
+            InstallSnapshot: self._on_installed,
+            CheckItems: self._on_check_items,
+            LoadBlocks: self._on_load_blocks,
+            LoadBatches: self._on_load_batches,
+            LoadEpochChanges: self._on_load_epoch_changes,
+            UpdateMembership: self._on_update_membership,
+            LoadSnapshot: self._on_load_snapshot,
+            LoadSnapshotChunk: self._on_load_snapshot_chunk,
+            PublishItems: self._on_publish_items,
+            PublishExecutorVotes: self._on_publish_votes,
+            RespondToSubmission: self._on_response,
+            Continue: self._on_continue,
+            BanPeer: self._on_ban_peer,
+            RaiseAlarm: self._on_raise_alarm,
+        }
+
+    # Lifecycle
+
+    def boot(self) -> None:
+        """Start a replica from the store's durable contents."""
+        self._incarnation += 1
+        self.is_running = True
+        self._waiting, self._is_syncing, self._timer_us = [], False, None
+        self.store.drop_unreadable()
+        self._environment.observer.on_boot(self)
+        try:
+            self.replica = Replica(self.config, self.store.load())
+            effects = self._start_replica(self.replica)
+        except SequencerError as error:
+            self._fail(error)
+            return
+        self._environment.observer.on_handled(self, None, effects)
+        self._accept(effects)
+        self._arm_timer()
+
+    def _start_replica(self, replica: Replica) -> tuple[Effect, ...]:
+        self.directory.update(replica.membership)
+        self._environment.observer.on_started(self)
+        return replica.start(self.clock.read())
+
+    def crash(self, survival: Survival = Survival.PREFIX, rng: random.Random | None = None) -> None:
+        """Kill the process, discarding the replica and all effects that wait for a sync."""
+        self.is_running = self.is_paused = self._is_syncing = False
+        self.replica = None
+        self.scheduled_crash = None
+        self._waiting = []
+        self._inbox.clear()
+        self._followers.clear()
+        votes, records, _ = self.store.crash(rng or self._rng, survival)
+        self._environment.observer.on_durable(self, votes, records)
+        self._environment.observer.on_crash(self)
+
+    def heal(self) -> None:
+        """Cancel any scheduled crash, full disk or pause. A crashed node still needs `boot`."""
+        self.scheduled_crash = self.on_disk_full = None
+        self.resume()
+
+    def get_instant(self) -> Instant:
+        """Return this node's monotonic and wall-clock time."""
+        return self.clock.get_instant()
+
+    def set_clock_rate(self, rate: int, on_read: Callable[[], None] | None = None) -> None:
+        """Run the monotonic clock at `rate` thousandths of virtual time and reschedule the timer."""
+        self.clock.set_rate(rate, on_read)
+        self._timer_us = None
+        self._arm_timer()
+
+    def pause(self, on_late: Callable[[], None]) -> None:
+        """Suspend the process like SIGSTOP. `on_late` is called for each event that is delayed."""
+        if self.is_running:
+            self.is_paused, self._on_late = True, on_late
+
+    def resume(self) -> None:
+        """Resume the process and handle the queued events in order."""
+        self.is_paused = False
+        while self._inbox and not self.is_paused:
+            callback, arguments = self._inbox.popleft()
+            callback(*arguments)
+        self._timer_us = None
+        self._arm_timer()
+
+    def _defer(self, callback: Callable[..., None], *arguments: object) -> None:
+        """Queue a callback until the process resumes."""
+        self._inbox.append((callback, arguments))
+        if self._on_late is not None:
+            self._on_late()
+
+    # Events
+
+    def on_connected(self, peer: int) -> None:
+        if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
+            self.handle(PeerConnected(peer_id))
+            link = self._environment.network.get_link(self.index, peer)
+            if not link.route.is_mesh and self.directory.is_member:
+                self._scheduler.call_after(self._rng.randint(0, PROBE_US), self._probe, link, link.incarnation)
+
+    def _probe(self, link: Link, incarnation: int) -> None:
+        """Ask a validator that refuses this one whether the epoch has ended, as a real node's router does (E6)."""
+        if link.is_open and link.incarnation == incarnation and self.replica is not None:
+            self._environment.network.send(self.index, link.target, GetEpochChanges(self.replica.committee.epoch))
+            self._scheduler.call_after(PROBE_US, self._probe, link, incarnation)
+
+    def on_disconnected(self, peer: int) -> None:
+        if (peer_id := self._environment.network.get_link(self.index, peer).route.peer) is not None:
+            self.handle(PeerDisconnected(peer_id))
+
+    def on_message(self, peer: int, message: PeerMessage) -> None:
+        self._receive(peer, self._environment.network.get_link(self.index, peer).route, message)
+
+    def _receive(self, peer: int, route: Route, message: PeerMessage) -> None:
+        if self.is_paused:
+            self._defer(self._receive, peer, route, message)
+        elif not route.is_mesh and type(message) in REQUEST_TYPES:
+            self._followers.receive(peer, message)
+        elif route.peer is not None:
+            self._environment.observer.on_received(self, peer, message)
+            self.handle(MessageReceived(route.peer, message))
+
+    def submit(self, request: int, items: tuple[bytes, ...]) -> None:
+        """Submit a client's items. They are lost if the node is down."""
+        self.handle(ItemsSubmitted(request, items))
+
+    def handle(self, event: Event) -> None:
+        """Pass `event` to the replica and perform the resulting effects."""
+        if not self.is_running or self.replica is None:
+            return
+        if self.is_paused:
+            self._defer(self._handle_if_current, self._incarnation, event)
+            return
+        try:
+            effects = self.replica.handle(event, self.clock.read())
+        except SequencerError as error:
+            self._fail(error)
+            return
+        self._environment.observer.on_handled(self, event, effects)
+        if effects:
+            self._accept(effects)
+        self._arm_timer()
+
+    def _handle_if_current(self, incarnation: int, event: Event) -> None:
+        if incarnation == self._incarnation:
+            self.handle(event)
+
+    def _fail(self, error: SequencerError) -> None:
+        self.is_running = False
+        self._environment.observer.on_error(self, error)
+
+    def _arm_timer(self) -> None:
+        """Schedule the next TimerFired, unless one that is early enough is scheduled already."""
+        if self.replica is None or not self.is_running or self.is_paused:
+            return
+        timer_ms = self.replica.get_timer()
+        if timer_ms is None or (self._timer_us is not None and timer_ms >= self._timer_ms):
+            return
+        due_us = max(self.clock.get_due_us(timer_ms), self._scheduler.now_us)
+        if self._timer_us is None or due_us < self._timer_us:
+            self._timer_ms, self._timer_us = timer_ms, due_us
+            self._scheduler.call_at(due_us, self._on_timer, self._incarnation, due_us)
+
+    def _on_timer(self, incarnation: int, due_us: int) -> None:
+        if incarnation != self._incarnation or self._timer_us != due_us or self.replica is None:
+            return
+        self._timer_us = None
+        timer_ms = self.replica.get_timer()
+        if timer_ms is not None and self.clock.get_due_us(timer_ms) <= self._scheduler.now_us:
+            self.handle(TimerFired())
+        else:
+            self._arm_timer()
+
+    # Group commit
+
+    def _accept(self, effects: tuple[Effect, ...]) -> None:
+        """Take over the effects that the replica has just returned. Subclasses may rewrite them here."""
+        self._perform(effects)
+
+    def _perform(self, effects: tuple[Effect, ...]) -> None:
+        if self._is_syncing:
+            self._waiting.extend(effects)
+            return
+        for position, effect in enumerate(effects):
+            if not self.is_running:  # The node crashed during a broadcast.
+                return
+            if type(effect) in _PERSIST:
+                self._waiting = list(effects[position:])
+                self._start_sync()
+                return
+            self._actions[type(effect)](effect)
+
+    def _start_sync(self) -> None:
+        """Write the waiting records up to the next barrier and start one sync for them (G5, D1, E5)."""
+        barrier = next((at for at, effect in enumerate(self._waiting) if type(effect) is PersistEpoch), None)
+        covered = len(self._waiting) if barrier is None else barrier or 1
+        writes = [effect for effect in self._waiting[:covered] if type(effect) in _PERSIST]
+        crash = self.scheduled_crash
+        if crash is not None and crash.trigger is not None and any(map(crash.trigger, writes)):
+            crash.trigger = None
+        if self._maybe_crash(CrashPoint.WRITING):
+            return
+        for effect in writes:
+            self._write(effect)
+        if self.on_disk_full is not None:
+            self.on_disk_full()
+            return
+        if self._maybe_crash(CrashPoint.WRITTEN):
+            return
+        self._is_syncing = True
+        duration_us = self._rng.randint(*self.sync_us)
+        for slow in self.slow_syncs:
+            duration_us += int(slow.rng.random() * slow.max_extra_us)
+            slow.on_slow()
+        if self.scheduled_crash is not None and self.scheduled_crash.point is CrashPoint.SYNCING:
+            self._scheduler.call_after(
+                self._rng.randint(0, duration_us - 1), self._crash_during_sync, self._incarnation
+            )
+        self._scheduler.call_after(duration_us, self._on_synced, self._incarnation, covered)
+
+    def _crash_during_sync(self, incarnation: int) -> None:
+        if incarnation == self._incarnation:
+            self._maybe_crash(CrashPoint.SYNCING)
+
+    def _maybe_crash(self, point: CrashPoint) -> bool:
+        """Trigger the scheduled crash if it is due at this point, and return whether the node crashed."""
+        crash = self.scheduled_crash
+        if crash is None or crash.point is not point or crash.trigger is not None:
+            return False
+        if crash.skip:
+            crash.skip -= 1
+            return False
+        self.scheduled_crash = None
+        crash.kill()
+        return not self.is_running
+
+    def _write(self, effect: Effect) -> None:
+        if isinstance(effect, PersistVote):
+            self.store.append_vote(effect)
+        elif isinstance(effect, PersistBatch):
+            self.store.append(effect.batch)
+        elif isinstance(effect, PersistBlock):
+            self.store.append(effect.block)
+        elif isinstance(effect, PersistEpochChange):
+            self.store.append(effect.change)
+        elif isinstance(effect, PersistEpoch):
+            self.store.append(effect)
+        elif isinstance(effect, InstallSnapshot):
+            self.store.append(effect.manifest.chain.certificate)
+            self.store.append(SimulatedSnapshot(effect.manifest.header, effect.snapshot, effect.manifest.commitment))
+
+    def _on_synced(self, incarnation: int, covered: int) -> None:
+        if incarnation != self._incarnation or not self.is_running:
+            return
+        if self.is_paused:
+            self._defer(self._on_synced, incarnation, covered)
+            return
+        self._is_syncing = False
+        self._environment.observer.on_durable(self, *self.store.sync())
+        self.blocks_pruned += self.store.prune(self.config.genesis.parameters.retain_heights)
+        if self._maybe_crash(CrashPoint.SYNCED):
+            return
+        released, later = self._waiting[:covered], self._waiting[covered:]
+        self._waiting = []
+        for effect in released:
+            if not self.is_running:
+                return
+            if type(effect) not in _RECORDS:
+                self._actions[type(effect)](effect)
+        if self.is_running and not self._maybe_crash(CrashPoint.SENT) and later:
+            self._perform(tuple(later))
+
+    # Effects
+
+    def _on_send(self, effect: Send) -> None:
+        peer, network = self.directory.get_node(effect.peer), self._environment.network
+        self._environment.observer.on_sent(self, peer, effect.message)
+        route = network.get_link(self.index, peer).route
+        if route.peer == effect.peer and (route.is_mesh or type(effect.message) in REQUEST_TYPES):
+            network.send(self.index, peer, effect.message)
+
+    def _on_update_membership(self, effect: UpdateMembership) -> None:
+        self.directory.update(effect.membership)
+        self._environment.network.update_routes(self.index)
+
+    def _on_broadcast(self, effect: Broadcast) -> None:
+        self._environment.observer.on_sent(self, None, effect.message)
+        crash = self.scheduled_crash
+        if crash is not None and crash.point is CrashPoint.SENDING and not crash.skip and crash.trigger is None:
+            for peer in crash.recipients:
+                if self._environment.network.get_link(self.index, peer).route.is_mesh:
+                    self._environment.network.send(self.index, peer, effect.message)
+        if not self._maybe_crash(CrashPoint.SENDING):
+            self._environment.network.broadcast(self.index, effect.message)
+
+    def _on_store_execution(self, effect: StoreExecution) -> None:
+        self.store.store_commitment(effect.block.header.height, effect.block.commitment)
+        self._environment.observer.on_executed(self, effect.block)
+        self._followers.on_block()
+
+    def _on_store_certificate(self, effect: StoreCommitmentCertificate) -> None:
+        self.store.append(effect.certificate)
+        self._environment.observer.on_certified(self, effect.certificate)
+
+    def _on_store_evidence(self, effect: StoreEvidence) -> None:
+        self.store.append(effect.evidence)
+        self._environment.observer.on_evidence(self, effect.evidence)
+
+    def _on_save_snapshot(self, effect: SaveSnapshot) -> None:
+        self.store.append(SimulatedSnapshot(effect.header, bytes(effect.snapshot), effect.commitment))
+
+    def _on_installed(self, effect: InstallSnapshot) -> None:
+        """Notify the replica that a snapshot from state sync is durable (R2)."""
+        self.snapshots_installed += 1
+        self._environment.observer.on_installed(self, effect.manifest.header, effect.manifest.commitment)
+        event = SnapshotInstalled(self.store.load())
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_check_items(self, effect: CheckItems) -> None:
+        event = ItemsChecked(effect.request, tuple(map(self._environment.check_item, effect.items)))
+        delay_us = self._rng.randint(0, MAX_CHECK_US)
+        self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
+
+    def _on_load_blocks(self, effect: LoadBlocks) -> None:
+        event = self.store.load_for_sync(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_load_batches(self, effect: LoadBatches) -> None:
+        event = BatchesLoaded(effect.request, self.store.load_batches(effect))
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_load_epoch_changes(self, effect: LoadEpochChanges) -> None:
+        event = self.store.load_epoch_changes(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_load_snapshot(self, effect: LoadSnapshot) -> None:
+        event = self.store.load_snapshot(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_load_snapshot_chunk(self, effect: LoadSnapshotChunk) -> None:
+        event = self.store.load_snapshot_chunk(effect)
+        self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
+
+    def _on_publish_items(self, effect: PublishItems) -> None:
+        self._environment.publish(self.index, ItemsGossiped(effect.items))
+
+    def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+        self._environment.publish(self.index, ExecutorVotesReceived(effect.votes))
+
+    def _on_response(self, effect: RespondToSubmission) -> None:
+        self._environment.observer.on_response(self, effect)
+
+    def _on_continue(self, effect: Continue) -> None:
+        self._scheduler.call_after(1, self._handle_if_current, self._incarnation, Continued())
+
+    def _on_ban_peer(self, effect: BanPeer) -> None:
+        self._environment.observer.on_banned(self, self.directory.get_node(effect.peer), effect.reason)
+
+    def _on_raise_alarm(self, effect: RaiseAlarm) -> None:
+        self._environment.observer.on_alarm(self, effect.reason)

@@ -1,0 +1,45 @@
+"""Decide which simulated nodes are peers, according to the memberships that their replicas report (E6).
+
+Two nodes share the validator mesh if each lists the other as a validator. A node that is not a member, or that is
+refused by a validator that it lists, can still request data from the other's open host. The genesis validators also
+serve as every node's seed peers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.primitives import PublicKey, ValidatorId
+from sequencer.testing.simulation.runtime.network import Route
+
+FIRST_SEED_ID = 2**31
+"""A node that is known only as a seed peer has this id plus its node number."""
+
+
+class PeerDirectory:
+    """One node's mapping between the ids that its replica uses and the numbers of simulated nodes."""
+
+    def __init__(self, owners: Mapping[PublicKey, int], seed_count: int) -> None:
+        self._owners = owners
+        self._nodes: dict[ValidatorId, int] = {}
+        self.seed_count = seed_count
+        self.ids: dict[int, ValidatorId] = {node: node for node in range(seed_count)}
+        """The id of each node that the current membership lists."""
+        self.is_member = True
+
+    def update(self, membership: Membership) -> None:
+        self.ids = {self._owners.get(each.public_key, each.id): each.id for each in membership.validators}
+        self._nodes.update((peer, node) for node, peer in self.ids.items())
+        self.is_member = membership.index is not None
+
+    def get_node(self, peer: ValidatorId) -> int:
+        """Return the number of the node with this id."""
+        return self._nodes.get(peer, peer % FIRST_SEED_ID)
+
+
+def find_route(source: int, own: PeerDirectory, target: int, other: PeerDirectory) -> Route:
+    """Return how the node `source`, with the directory `own`, uses a connection to `target`."""
+    if target in own.ids:
+        return Route(own.ids[target], source in other.ids)
+    return Route(FIRST_SEED_ID + target if target < own.seed_count and not own.is_member else None, False)

@@ -1,0 +1,445 @@
+"""Assemble and run the simulation of one seed: validators, clients, faults and invariant checkers.
+
+A run lasts 60 virtual seconds. All faults end at `HEAL_US`, after which the network must make progress. The checkers
+report violations as the run proceeds, and some make a final check at its end. All randomness is derived from the seed,
+so the same seed and options always produce the same run (I15).
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import cache, partial
+
+from p2p.addresses import encode_peer_id
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
+from sequencer.protocol.crypto.pvss import derive_public_key
+from sequencer.protocol.crypto.signatures import SCHEME
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
+from sequencer.protocol.items.item import check_item, check_plaintext
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, FEE_BALANCE, GenesisAllocation
+from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
+from sequencer.testing.simulation.byzantine.node import ByzantineNode
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
+from sequencer.testing.simulation.checkers.agreement import CertificateChecker, OrderChecker, PrefixChecker
+from sequencer.testing.simulation.checkers.amplification import AmplificationChecker
+from sequencer.testing.simulation.checkers.assets import AssetChecker
+from sequencer.testing.simulation.checkers.bounds import BoundsChecker
+from sequencer.testing.simulation.checkers.commitments import CheckpointSigningChecker, CommitmentChecker
+from sequencer.testing.simulation.checkers.encryption import DecryptionChecker, SecrecyChecker
+from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
+from sequencer.testing.simulation.checkers.epoch_router import EpochRouter
+from sequencer.testing.simulation.checkers.epochs import EpochChecker
+from sequencer.testing.simulation.checkers.evidence import EquivocationChecker, EvidenceChecker
+from sequencer.testing.simulation.checkers.execution import AtomicityChecker, ExecutionChecker
+from sequencer.testing.simulation.checkers.history import RunHistory, Violation
+from sequencer.testing.simulation.checkers.inbox import InboxChecker
+from sequencer.testing.simulation.checkers.progress import (
+    BanChecker,
+    InclusionChecker,
+    NodeHealthChecker,
+    ProgressChecker,
+)
+from sequencer.testing.simulation.checkers.staking import StakingChecker
+from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
+from sequencer.testing.simulation.checkers.validator.availability import AvailabilityChecker, HaveChecker
+from sequencer.testing.simulation.checkers.validator.monitors import make_monitors
+from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
+from sequencer.testing.simulation.checkers.waiting import WaitChecker
+from sequencer.testing.simulation.clients import STOP_US, Clients
+from sequencer.testing.simulation.encryption import POOR_BALANCE, EncryptingClients, make_decryption_key
+from sequencer.testing.simulation.executors.cluster import ExecutorCluster
+from sequencer.testing.simulation.executors.workload import NetworkWorkload
+from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.injector import FaultInjector
+from sequencer.testing.simulation.faults.plan import plan_faults
+from sequencer.testing.simulation.faults.roles import draw_roles
+from sequencer.testing.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
+from sequencer.testing.simulation.operators import Operators, make_hosts
+from sequencer.testing.simulation.options import (
+    EPOCH_LENGTHS_MS,
+    SIMULATED_SECONDS,
+    UNBONDING_MS,
+    SimulationOptions,
+    draw_parameters,
+)
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
+from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.observers import Observers
+from sequencer.testing.simulation.runtime.peers import find_route
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
+from sequencer.testing.simulation.trace import Recorder, Trace
+from sequencer.testing.simulation.workload import Workload
+
+PROGRESS_US = 10 * SECOND
+"""The network must make progress within this time after the faults end (I12)."""
+BOUNDS_CHECK_INTERVAL_US = 3 * SECOND
+"""The interval between checks of one node's table sizes."""
+MAX_EVENT_COUNT = 400_000
+"""A run with more events than this is assumed to be in a livelock."""
+MAX_EVENTS_PER_PAIR = 5_000
+"""The event limit per pair of validators, which applies to large committees. A normal run needs 300 to 500."""
+MAX_WALL_OFFSET_MS = 100
+"""Wall clocks of the nodes differ by at most this from true time."""
+GENESIS_TIME_MS = 1_700_000_000_000
+
+DELAY_PROFILES = (
+    DelayProfile(500, 1_000, 20_000),
+    DelayProfile(5_000, 10_000, 100_000),
+    DelayProfile(30_000, 30_000, 250_000),
+)
+"""Delays within a data centre, across a continent and worldwide. Each seed uses one profile."""
+
+
+@dataclass(frozen=True, slots=True)
+class SeedResult:
+    """The violations, statistics and trace hash of one run."""
+
+    seed: int
+    violations: tuple[Violation, ...]
+    simulated_seconds: float
+    heights: int
+    epoch_changes: int
+    transactions_final: int
+    bundles_committed: int
+    bundles_aborted: int
+    restarts: int
+    evidence: int
+    """The number of offences for which correct validators stored evidence (X1-X7)."""
+    fired: dict[str, int]
+    """How often each fault, behaviour and rare code path affected a correct validator."""
+    event_count: int
+    action_count: int
+    trace_hash: str
+    faults: tuple[Fault, ...]
+    """The faults that were injected."""
+    enabled: tuple[str, ...]
+    """The sorted names of the enabled faults and behaviours."""
+    last_actions: tuple[str, ...]
+    """The newest protocol actions; empty unless the seed failed."""
+    external: dict[str, int]
+    """How often each feature of external rollups was exercised; empty if the seed has none."""
+    encrypted: dict[str, int]
+    """The encrypted bundles by outcome; empty if the seed has none."""
+
+
+class Simulation:
+    """The network of one seed. Call `run` for a full run, or `start` and `advance` to script a scenario."""
+
+    account_count = ACCOUNTS
+    """The number of client accounts."""
+    encrypting: EncryptingClients | None = None
+    decryption: DecryptionChecker | None = None
+
+    def __init__(self, seed: int, options: SimulationOptions) -> None:
+        options.verify()
+        self.seed = seed
+        self.options = options
+        self.scheduler = Scheduler()
+        self._rng = random.Random(f"{seed}/run")
+        scheme = SimulatedScheme()
+        self._verifier = scheme.make_verifier()
+        self._has_external = options.has_external(seed)
+        self._has_epochs = options.has_epochs(seed)
+        self._has_encrypted = options.has_encrypted(seed)
+        self._size = options.count_nodes(seed)
+        allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
+        self.genesis = make_genesis(seed, options, scheme, allocation)
+        self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
+        """Stateless validation has the same result on every node, so the nodes share a cache."""
+        self.trace = Trace(self.scheduler)
+        self.roles = draw_roles(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
+        self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
+        self.history.on_failure = self.scheduler.stop
+        self.behaviours = draw_behaviours(
+            random.Random(f"{seed}/behaviours"),
+            self.genesis.committee,
+            self.roles.byzantine,
+            options.behaviours,
+            self._has_epochs,
+            self._has_encrypted,
+        )
+        """The names of each Byzantine validator's behaviours."""
+        self.adversary = SimulatedAdversary(self.roles.byzantine)
+        self.observers = Observers()
+        if self.roles.byzantine:
+            self.observers.add(self.adversary)
+        self._attach_checkers(scheme, allocation)
+        profile, followers = self._rng.choice(DELAY_PROFILES), EXECUTOR_COUNT * self._has_external
+        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
+        environment = Environment(
+            self.scheduler,
+            str(seed),
+            self.network,
+            self.observers,
+            self._gossip,
+            self.genesis.time_ms,
+            self._check_item,
+            self.history.owners,
+        )
+        self.nodes = [
+            self._make_node(environment, index, scheme.make_signer(f"val{index}")) for index in range(self._size)
+        ]
+        """The validators of the genesis, followed by the full nodes that can become validators."""
+        self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
+        """Those of them that are not Byzantine."""
+        self.executors = ExecutorCluster(environment, scheme, self.history, self.reference, self.clients, self.recorder)
+        if self._has_external:
+            self.observers.add(self.executors.checker)
+            self.observers.add(self.executors.recovery)
+        self._all_nodes = [*self.nodes, *self.executors.nodes]
+        self.network.find_route = self._find_route
+        rng = random.Random(f"{seed}/operators")
+        self.operators = Operators(self.scheduler, rng, scheme, self.history, self.reference, self.nodes)
+        rng = random.Random(f"{seed}/l1")
+        self.l1 = SimulatedL1(self.scheduler, rng, self.history, scheme, allocation, self.clients.make_item)
+        self.inbox = InboxChecker(self.history, lambda: self.l1.finalized_entries, self._check_item)
+        if self.genesis.l1 is not None:
+            self.observers.add(self.l1)
+            self.observers.add(self.inbox)
+        self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
+        self.plan = self._draw_plan() if options.plan is None else options.plan
+
+    def _find_route(self, source: int, target: int) -> Route:
+        return find_route(source, self._all_nodes[source].directory, target, self._all_nodes[target].directory)
+
+    def _get_enabled(self) -> tuple[str, ...]:
+        behaviours = (name for names in self.behaviours.values() for name in names)
+        return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours, *self.executors.enabled}))
+
+    def _draw_plan(self) -> tuple[Fault, ...]:
+        size, drift_ms = self._size, self.genesis.parameters.max_clock_drift_ms
+        return plan_faults(
+            self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes), self._has_epochs
+        )
+
+    def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
+        size, history = self._size, self.history
+        self.recorder = Recorder(self.trace)
+        self.progress = ProgressChecker(history)
+        self.inclusion = InclusionChecker(history, STOP_US)
+        check = partial(check_plaintext, rules=self.genesis.item_rules, verifier=self._verifier)
+        reference = self.reference = ReferenceInterpreter(self.genesis, check)
+        rng = random.Random(f"{self.seed}/workload")
+        workload = allocation.make_workload(self.genesis, rng)
+        if self._has_external:
+            workload = NetworkWorkload.create(self.genesis, allocation, rng, reference)
+        assets = AssetChecker(history, allocation, self._check_item)
+        clients_rng = random.Random(f"{self.seed}/clients")
+        encryption_observers = self._make_encryption_observers(scheme, workload) if self._has_encrypted else ()
+        self.clients = Clients(
+            self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting
+        )
+        self.execution = ExecutionChecker(history, reference, self._check_item)
+        self.commitments = CommitmentChecker(history)
+        self.atomicity = AtomicityChecker(
+            history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts
+        )
+        self.evidence = EvidenceChecker(history, self._verifier)
+        self.epochs = EpochChecker(history, size)
+        self.staking = StakingChecker(history, reference, self.evidence)
+        self.bounds = BoundsChecker(history)
+        self._end_checks: list[Callable[[], None]] = []
+        for observer in (
+            self.recorder,
+            history,
+            self.epochs,
+            EpochRouter(history, self._make_epoch_checkers),
+            *encryption_observers,
+            OrderChecker(history),
+            PrefixChecker(history, size),
+            assets,
+            WaitChecker(history, self._check_item),
+            self.execution,
+            self.staking,
+            self.commitments,
+            self.atomicity,
+            NodeHealthChecker(history),
+            self.evidence,
+            AmplificationChecker(history, size),
+            SubmissionChecker(history, size, self.clients.bundles, self._check_item),
+            self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
+        ):
+            self.observers.add(observer)
+
+    def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
+        rng = random.Random(f"{self.seed}/encryption")
+        self.encrypting = EncryptingClients(self.scheduler, rng, workload, scheme.make_signer("poor"))
+        self.decryption = DecryptionChecker(self.history, self.encrypting.submissions)
+        return SecrecyChecker(self.history, self.encrypting), self.decryption, self.encrypting
+
+    def _make_epoch_checkers(self, epoch: EpochHistory) -> Iterator[Observer]:
+        """Yield the checkers of one instance of consensus."""
+        size, certificates = len(epoch.nodes), CertificateChecker(epoch)
+        self._end_checks.append(certificates.check_end)
+        yield from make_monitors(epoch, size)
+        yield from (certificates, DoubleSignChecker(epoch, size), VotingRulesChecker(epoch), AvailabilityChecker(epoch))
+        yield from (HaveChecker(epoch, size), CheckpointSigningChecker(epoch))
+        if self.roles.byzantine:
+            equivocations, bans = EquivocationChecker(epoch, self.evidence, self.behaviours), BanChecker(epoch)
+            self._end_checks += (equivocations.check_end, bans.check_end)
+            yield from (equivocations, bans)
+
+    def _make_node(self, environment: Environment, index: int, signer: SimulatedSigner) -> SimulatedNode:
+        offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
+        self.history.owners[signer.public_key] = index
+        keys = PrivateKeys(signer, make_l1_key(index), make_decryption_key(index) if self._has_encrypted else None)
+        config = ReplicaConfig(self.genesis, (keys,), self._verifier, cached_check=self._check_item)
+        if index not in self.roles.byzantine:
+            return SimulatedNode(environment, config, index, offset_ms)
+        recording_signer = RecordingSigner(signer, self.history)
+        environment = replace(environment, observer=ByzantineObserver(self.history, self.recorder))
+        config = replace(config, keys=(replace(keys, signer=recording_signer),))
+        node = ByzantineNode(environment, config, index, offset_ms, self.adversary)
+        node.set_behaviours(tuple(BEHAVIOURS[name] for name in self.behaviours[index]), f"{self.seed}/byzantine")
+        return node
+
+    def _gossip(self, origin: int, event: ItemsGossiped | ExecutorVotesReceived) -> None:
+        """Deliver a gossip message to each directly connected node after a random delay."""
+        for node in self._all_nodes:
+            if node.index != origin and self.network.is_connected(origin, node.index):
+                self.scheduler.call_after(self._rng.randint(1, 300) * MILLISECOND, node.handle, event)
+
+    def run(self) -> SeedResult:
+        """Run the whole simulation, stopping early at a fatal violation."""
+        self.start()
+        self.injector.schedule(self.plan)
+        self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
+        if self._has_epochs:
+            self.operators.start(self.roles)
+        if self.genesis.l1 is not None:
+            self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
+        self.executors.recovery.start(self.correct)
+        if self.correct:
+            self._check_bounds(0)
+        self._run_until(HEAL_US)
+        self.progress.record_heal()
+        if self.decryption is not None:
+            self.decryption.watch(self.scheduler, [*self.correct, *self.executors.nodes])
+        self._run_until(HEAL_US + PROGRESS_US)
+        if not self.history.has_failed:
+            self.progress.check_after_heal(self.correct)
+        self._run_until(SIMULATED_SECONDS * SECOND)
+        if not self.history.has_failed:
+            self._check_end()
+        return self._make_result()
+
+    def _check_bounds(self, turn: int) -> None:
+        """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
+        self.bounds.check((self.correct[turn % len(self.correct)],))
+        self.scheduler.call_after(BOUNDS_CHECK_INTERVAL_US // len(self.correct), self._check_bounds, turn + 1)
+
+    def start(self) -> None:
+        """Boot every node and schedule the opening of all connections."""
+        for node in self._all_nodes:
+            node.boot()
+        self.network.attach(list(self._all_nodes))
+
+    def advance(self, duration_us: int) -> None:
+        """Advance virtual time, unless a fatal violation has been reported."""
+        self._run_until(self.scheduler.now_us + duration_us)
+
+    def stop(self, rule: str, detail: str) -> SeedResult:
+        """End the run with a violation that the caller detected, such as an exception."""
+        self.history.report(rule, 0, -1, detail)
+        return self._make_result()
+
+    def _run_until(self, time_us: int) -> None:
+        max_count = compute_event_limit(self._size)
+        if not self.history.has_failed:
+            self.scheduler.run_until(time_us, max_count)
+        if self.scheduler.event_count > max_count and not self.history.has_failed:
+            self.history.report("STOPPED", 0, -1, f"more than {max_count} events")
+
+    def _check_end(self) -> None:
+        self.bounds.check([*self.correct, *self.executors.nodes])
+        for check in self._end_checks:
+            check()
+        self.progress.check_end(self.correct)
+        self.inclusion.check_end(self.nodes)  # This checker indexes the nodes by lane.
+        self.execution.check_end(self.correct)
+        self.commitments.check_end(self.correct)
+        self.atomicity.check_end(self.correct)
+        self.clients.check_end()
+        self.epochs.check_end(self.correct)
+        self.staking.check_end()
+        self.executors.recovery.check_end()
+        self.inbox.check_end([node for node in self.correct if node.index not in self.roles.unreliable])
+
+    def _count_fired(self) -> dict[str, int]:
+        rare = Counter(
+            state_sync=sum(node.snapshots_installed for node in self.correct),
+            pruned=sum(node.blocks_pruned for node in self.correct),
+        )
+        rare += self.staking.count_changes() + self.l1.fired + self.inbox.counts
+        return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
+
+    def _make_result(self) -> SeedResult:
+        counts = self.execution.counts
+        return SeedResult(
+            seed=self.seed,
+            violations=tuple(self.history.violations),
+            simulated_seconds=self.scheduler.now_us / SECOND,
+            heights=max(self.history.log, default=0),
+            epoch_changes=max(self.history.epochs),
+            transactions_final=counts["final"],
+            bundles_committed=counts["bundles_committed"],
+            bundles_aborted=counts["bundles_aborted"],
+            restarts=self.injector.restarts,
+            fired=self._count_fired(),
+            evidence=self.evidence.count,
+            event_count=self.scheduler.event_count,
+            action_count=self.trace.count,
+            trace_hash=self.trace.get_hash(),
+            faults=self.plan,
+            enabled=self._get_enabled(),
+            last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
+            external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
+            encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
+        )
+
+
+def compute_event_limit(validators: int) -> int:
+    """Return the event count above which a run is assumed to be in a livelock."""
+    return max(MAX_EVENT_COUNT, MAX_EVENTS_PER_PAIR * validators**2)
+
+
+def make_genesis(
+    seed: int, options: SimulationOptions, scheme: SimulatedScheme, allocation: GenesisAllocation
+) -> Genesis:
+    """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
+    keys = [scheme.make_signer(f"val{index}").public_key for index in range(options.count_nodes(seed))]
+    validators = []
+    for index, power in enumerate(options.get_powers()):
+        votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
+        validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
+    if options.has_l1(seed):
+        validators = [replace(each, l1_address=get_address(make_l1_key(i))) for i, each in enumerate(validators)]
+    balances = [(key, FEE_BALANCE) for key in keys] if options.has_epochs(seed) else []
+    if options.has_encrypted(seed):
+        for index, each in enumerate(validators):
+            validators[index] = replace(each, encryption_key=derive_public_key(make_decryption_key(index)))
+        balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
+    rng = random.Random(f"{seed}/parameters")
+    parameters = options.parameters or draw_parameters(
+        rng, options.count_tolerated_faulty(), options.has_external(seed)
+    )
+    if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
+        parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
+    return Genesis(
+        name=f"simulation {seed}",
+        time_ms=GENESIS_TIME_MS,
+        scheme=SCHEME,
+        validators=tuple(validators),
+        rollups=allocation.rollups,
+        fee_balances=tuple(sorted((*allocation.fee_balances, *balances))),
+        parameters=parameters,
+        l1=L1_CONFIG if options.has_l1(seed) else None,
+    )

@@ -1,0 +1,166 @@
+"""Record the protocol actions of a simulation and hash them (I15).
+
+Two runs with the same trace hash performed the same actions at the same virtual times. The hash covers only numbers
+and digests, so renaming a class or rewording an error does not change it.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import deque
+from collections.abc import Sequence
+from hashlib import sha256
+
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import FinalizedBlock, Proposal
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.protocol.chain.evidence import Evidence, SignedDigest
+from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.host.effects import RespondToSubmission, SubmissionStatus
+from sequencer.protocol.host.peer_messages import MESSAGE_NUMBERS, DecryptionShares, EvidenceMessage, Hello, PeerMessage
+from sequencer.protocol.host.recovery import VoteRecord
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import Scheduler
+from sequencer.testing.simulation.runtime.store import StoreRecord
+
+LAST_ACTIONS = 50
+"""The number of actions that a failure report shows."""
+
+_STATUS_NUMBERS = {status: number for number, status in enumerate(SubmissionStatus)}
+
+
+class Action(enum.IntEnum):
+    """The kinds of traced action. The values are hashed and the names are displayed."""
+
+    BOOT = 1
+    CRASH = 2
+    LOG_VOTE = 3
+    STORE_BLOCK = 4
+    STORE_BATCH = 5
+    SEND = 6
+    EXECUTE = 7
+    CERTIFY = 8
+    STORE_EVIDENCE = 9
+    RESPOND = 10
+    BAN = 11
+    ALARM = 12
+    STOP = 13
+
+
+class Trace:
+    """A running hash of all actions, and the most recent actions in readable form."""
+
+    def __init__(self, scheduler: Scheduler, last_actions: int = LAST_ACTIONS) -> None:
+        self._scheduler = scheduler
+        self._hash = sha256()
+        self._last: deque[tuple[int, int, Action, int, bytes, str]] = deque(maxlen=last_actions)
+        self.count = 0
+
+    def add(self, node: int, action: Action, number: int = 0, digest: bytes = b"", *codes: int, text: str = "") -> None:
+        """Record an action at the current virtual time.
+
+        Args:
+            node: The index of the validator that acted.
+            action: The kind of action.
+            number: The view, height or position that the action concerns.
+            digest: The digest of the object that the action concerns.
+            codes: Further details, which are hashed but not displayed.
+            text: The same details in words, which are displayed but not hashed.
+        """
+        now_us = self._scheduler.now_us
+        self.count += 1
+        self._last.append((now_us, node, action, number, digest, text))
+        numbers = (now_us, node, action, number, *codes, len(digest))
+        self._hash.update(b"%d," * len(numbers) % numbers + b";" + digest)
+
+    def get_hash(self) -> str:
+        """Return the hash of all actions so far as 64 hexadecimal digits."""
+        return self._hash.hexdigest()
+
+    def format_last(self) -> list[str]:
+        """Return one line for each recent action, oldest first."""
+        return [
+            f"{time_us / 1e6:10.6f} s  node {node}  {action.name.lower()} {number} {digest[:6].hex()} {text}".rstrip()
+            for time_us, node, action, number, digest, text in self._last
+        ]
+
+
+class Recorder(Observer):
+    """An observer that adds every action of every node to a trace."""
+
+    def __init__(self, trace: Trace) -> None:
+        self._add = trace.add
+
+    def on_boot(self, node: SimulatedNode) -> None:
+        self._add(node.index, Action.BOOT, len(node.store.vote_log))
+
+    def on_crash(self, node: SimulatedNode) -> None:
+        self._add(node.index, Action.CRASH, len(node.store.vote_log))
+
+    def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
+        for vote in votes:
+            self._add(node.index, Action.LOG_VOTE, vote.number, vote.digest, vote.kind, text=vote.kind.name.lower())
+        for record in records:
+            if isinstance(record, FinalizedBlock):
+                self._add(node.index, Action.STORE_BLOCK, record.header.height, record.header.digest)
+            elif isinstance(record, Batch):
+                header = record.header
+                self._add(node.index, Action.STORE_BATCH, header.position, record.digest, text=f"lane {header.lane}")
+
+    def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
+        codes = [MESSAGE_NUMBERS[type(message)], -1 if peer is None else peer]
+        text = f"{type(message).__name__} to {'all' if peer is None else peer}"
+        if isinstance(message, Vote | Certificate):
+            codes.append(message.kind)
+            text = f"{message.kind.name.lower()} {text}"
+        self._add(node.index, Action.SEND, *_identify(message), *codes, text=text)
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        self._add(node.index, Action.EXECUTE, block.header.height, block.commitment.digest)
+
+    def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
+        self._add(node.index, Action.CERTIFY, certificate.height, certificate.digest)
+
+    def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
+        codes = (evidence.kind, evidence.signer)
+        text = f"{evidence.kind.rule} against {evidence.signer}"
+        self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes, text=text)
+
+    def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
+        for submission in response.submissions:
+            code, text = _STATUS_NUMBERS[submission.status], submission.status.value
+            self._add(node.index, Action.RESPOND, response.request, submission.item_id, code, text=text)
+
+    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
+        self._add(node.index, Action.BAN, peer, text=reason)
+
+    def on_alarm(self, node: SimulatedNode, reason: str) -> None:
+        self._add(node.index, Action.ALARM, text=reason)
+
+    def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
+        self._add(node.index, Action.STOP, text=str(error))
+
+
+def _identify(message: PeerMessage) -> tuple[int, bytes]:
+    """Return the view, height or position and the digest of the object that a message concerns."""
+    match message:
+        case Vote() | Certificate():
+            return message.view, message.digest
+        case Proposal():
+            return message.header.view, message.header.digest
+        case Batch():
+            return message.header.position, message.digest
+        case CommitmentVote() | CommitmentCertificate():
+            return message.height, message.digest
+        case EvidenceMessage():
+            return message.evidence.number, message.evidence.digests[-1]
+        case SignedDigest():
+            return message.number, message.digest
+        case DecryptionShares():
+            return message.height, sha256(message.shares).digest()
+        case Hello():
+            return message.view, message.finalized_digest
+        case _:
+            return 0, b""

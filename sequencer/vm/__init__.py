@@ -1,0 +1,51 @@
+"""The public interface for the authors of VMs. `docs/guides/custom-vm.md` explains it with an example.
+
+A package publishes a `VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations,
+each a function of a `LegContext` and a tuple of arguments. Others implement the `VM` protocol, usually by extending
+`BuiltinVM`.
+"""
+
+from sequencer.protocol.primitives import Address, StateValue
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.builtin.context import (
+    LegContext,
+    Revert,
+    Value,
+    expect_count,
+    parse_address,
+    parse_amount,
+    parse_argument,
+    parse_asset,
+)
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.builtin.key_value import OPERATIONS as KEY_VALUE_OPERATIONS
+from sequencer.vm.builtin.transfer import OPERATIONS as TRANSFER_OPERATIONS
+from sequencer.vm.builtin.transfer import credit, debit, make_balance_key
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs, VMFactory
+
+__all__ = [
+    "KEY_VALUE_OPERATIONS",
+    "TRANSFER_OPERATIONS",
+    "VM",
+    "Address",
+    "BlockContext",
+    "BuiltinVM",
+    "LegContext",
+    "LegFailure",
+    "Outputs",
+    "Revert",
+    "StateTree",
+    "StateValue",
+    "VMDefinition",
+    "VMFactory",
+    "Value",
+    "credit",
+    "debit",
+    "expect_count",
+    "make_balance_key",
+    "parse_address",
+    "parse_amount",
+    "parse_argument",
+    "parse_asset",
+]

@@ -1,0 +1,49 @@
+"""The checks of the assets in a genesis.
+
+An asset's supply is the sum of all balances, pool reserves, undelivered messages and withdrawals. Execution conserves
+it (A20), so the engine only needs to check at startup that the genesis supply fits in a u64.
+"""
+
+from __future__ import annotations
+
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items.assets import (
+    BALANCE_PREFIX,
+    OUTBOX_PREFIX,
+    POOL_PREFIX,
+    WITHDRAWN_PREFIX,
+    sum_assets,
+    sum_genesis_assets,
+)
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
+
+
+def _holds_ether(rollup: Rollup) -> bool:
+    if rollup.vm != EVM_VM:
+        return sum_assets(rollup.state)[ETHER] > 0
+    state = dict(rollup.state)
+    return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))
+
+
+def verify_genesis_assets(genesis: Genesis) -> None:
+    """Raise `LocalError` if the genesis contains a message or could make a later delivery fail (A19)."""
+    for rollup in genesis.rollups:
+        for key, value in rollup.state:
+            if key.startswith(OUTBOX_PREFIX):
+                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: the outbox must be empty at genesis")
+            if isinstance(value, bytes) and key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
+                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
+            if key.startswith(WITHDRAWN_PREFIX):
+                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: nothing can be withdrawn at genesis")
+        if genesis.l1 is not None and _holds_ether(rollup):
+            remedy = "every unit must be backed by the contract, so fund accounts by deposits"
+            raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
+    for asset, total in sorted(sum_genesis_assets(genesis).items()):
+        if len(asset) > MAX_ASSET_LENGTH:
+            raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")
+        if total > U64_MAX:
+            raise LocalError(f"genesis.rollups: the total supply of {asset} is {total}, above the limit of {U64_MAX}")

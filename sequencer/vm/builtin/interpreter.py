@@ -1,0 +1,118 @@
+"""The implementation of the `VM` protocol that all built-in VMs share.
+
+A built-in VM is a table of named operations, selected by the rollup's `vm` field in the genesis. The interpreter
+checks a leg's conditions, runs its operations in order and stops at the first one that reverts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.items.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree, Writes
+from sequencer.vm.builtin import transfer
+from sequencer.vm.builtin.conditions import check_condition
+from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value, make_outbox_key
+from sequencer.vm.builtin.tracing import trace_access
+from sequencer.vm.interface import BlockContext, LegFailure, Outputs
+
+
+class BuiltinVM:
+    """Interprets legs on a journal. `VM` documents the methods."""
+
+    def __init__(self, operations: OperationTable, destinations: Collection[RollupId], state: StateTree) -> None:
+        """Start from `state`. `destinations` are the rollups that can receive cross-rollup messages."""
+        self._operations = operations
+        self._destinations = destinations
+        self._journal = Journal(state)
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs | LegFailure:
+        leg = bundle.legs[index]
+        origin = LegOrigin(leg.rollup, bundle.id, index, self._destinations)
+        context = LegContext(self._journal, leg.signer, self._get_access(leg), origin, block)
+        for step, condition in enumerate(leg.conditions):
+            try:
+                check_condition(condition, context, block)
+            except Revert as revert:
+                return _make_failure(origin, f"conditions[{step}]", revert)
+        try:
+            for operation in leg.operations:
+                run = self._operations.get(operation.name)
+                if run is None:
+                    raise Revert("UNKNOWN_OPERATION", f"one of {', '.join(sorted(self._operations))}", operation.name)
+                arguments: tuple[Any, ...] = operation.arguments
+                run(context, _resolve_all(arguments, earlier_outputs) if bundle.has_references else arguments)
+                context.operation_index += 1
+        except Revert as revert:
+            return _make_failure(origin, f"operations[{context.operation_index}]", revert)
+        return context.outputs
+
+    def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        """Return the keys to which the leg is confined, or None if it may use any."""
+        # mutant: access_undeclared
+        return leg.access_modes
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        return trace_access(leg, self._operations)
+
+    def credit_message(self, message: CrossRollupMessage) -> None:
+        key = transfer.make_balance_key(message.asset, message.to)
+        balance = self._journal.get(key)
+        # Reserves keep committed balances within a u64 (A24), but speculation can assume a mint that will abort.
+        self._journal.set(key, min((balance if isinstance(balance, int) else 0) + message.amount, U64_MAX))
+
+    def remove_message(self, message_id: Digest) -> None:
+        self._journal.set(make_outbox_key(message_id), None)
+
+    def checkpoint(self) -> int:
+        return self._journal.checkpoint()
+
+    def revert(self, checkpoint: int) -> None:
+        self._journal.revert(checkpoint)
+
+    def get_writes_since(self, checkpoint: int) -> Writes:
+        return self._journal.get_writes_since(checkpoint)
+
+    def get_growth_since(self, checkpoint: int) -> int:
+        return sum(self._journal.list_growth_since(checkpoint))
+
+    def apply_writes(self, writes: Writes) -> None:
+        for key, value in writes.items():
+            self._journal.set(key, value)
+
+    def end_block(self, block: BlockContext) -> None:
+        """Do nothing, because built-in VMs have no blocks of their own."""
+
+    def flush(self) -> Writes:
+        return self._journal.flush()
+
+    @property
+    def state_root(self) -> Digest:
+        return self._journal.base.root
+
+    def snapshot(self) -> StateTree:
+        return self._journal.base
+
+
+def _make_failure(origin: LegOrigin, step: str, revert: Revert) -> LegFailure:
+    return LegFailure(origin.rollup, revert.code, f"legs[{origin.leg}].{step}", revert.expected, revert.actual)
+
+
+def _resolve_all(arguments: tuple[Argument, ...], outputs: Sequence[Outputs | None]) -> tuple[Value, ...]:
+    return tuple([_resolve(each, outputs) if isinstance(each, OutputReference) else each for each in arguments])
+
+
+def _resolve(reference: OutputReference, outputs: Sequence[Outputs | None]) -> int:
+    """Return the referenced output of an earlier leg (A15)."""
+    exported = outputs[reference.leg] or {}
+    if reference.name not in exported:
+        names = ", ".join(sorted(exported)) or "none"
+        raise Revert("NO_OUTPUT", f"legs[{reference.leg}] exports {reference.name}", names)
+    return exported[reference.name]

@@ -1,0 +1,57 @@
+"""Finds the keys that a leg of a built-in VM can touch, by simulating it (A7).
+
+The keys of a built-in operation depend only on the signer and on text and byte arguments, never on amounts. The
+simulation therefore needs no state. It substitutes a placeholder for every stored value and for every output of another
+leg, and it ignores the checks on those amounts. The result holds whenever the leg runs.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from msgspec import field
+
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.bundle import AccessMode, Leg, OutputReference
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.builtin.conditions import check_condition
+from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert
+
+PLACEHOLDER = 1
+"""Stands for any amount. It is valid wherever an operation expects an integer."""
+
+
+class _TracingContext(LegContext):
+    """Records keys instead of accessing them."""
+
+    touched: dict[str, AccessMode] = field(default_factory=dict)
+
+    def get(self, key: str) -> StateValue | None:
+        self.touched.setdefault(key, AccessMode.READ)
+        return PLACEHOLDER
+
+    def set(self, key: str, value: StateValue | None) -> None:
+        self.touched[key] = AccessMode.WRITE
+
+    def send(self, message: CrossRollupMessage) -> None:
+        """Do nothing, because the outbox needs no declared access (A19)."""
+
+    def fail(self, code: str, expected: str, actual: str) -> None:
+        """Continue, because the check may pass with the real amounts."""
+
+
+def trace_access(leg: Leg, operations: OperationTable) -> dict[str, AccessMode]:
+    """Return every key that the leg can touch in any state. A step with invalid arguments touches none."""
+    context = _TracingContext(Journal(StateTree()), leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, ()))
+    for condition in leg.conditions:
+        with suppress(Revert):
+            check_condition(condition, context, context.block)
+    for operation in leg.operations:
+        if operation.name in operations:
+            arguments = [PLACEHOLDER if isinstance(each, OutputReference) else each for each in operation.arguments]
+            with suppress(Revert):
+                operations[operation.name](context, tuple(arguments))
+    return context.touched

@@ -1,0 +1,89 @@
+"""Operations of the `transfer` VM, a ledger of balances in several assets.
+
+Funds move between rollups in two ways. A bundle can `burn` on one rollup and `mint` on another atomically (A20).
+Alternatively, `send` debits the sender now and creates a message that credits the recipient in a later block (A19).
+"""
+
+from __future__ import annotations
+
+from sequencer.protocol.items.bundle import SEND
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import Address
+from sequencer.vm.builtin.context import (
+    LegContext,
+    Value,
+    expect_count,
+    parse_address,
+    parse_amount,
+    parse_argument,
+    parse_asset,
+)
+
+
+def make_balance_key(asset: str, address: Address) -> str:
+    """Return the key of an address's balance of one asset."""
+    return f"balance/{asset}/{address.hex()}"
+
+
+def debit(context: LegContext, asset: str, amount: int) -> None:
+    """Subtract from the signer's balance, or revert with INSUFFICIENT."""
+    key = make_balance_key(asset, context.signer)
+    balance = context.get_amount(key)
+    if balance < amount:
+        context.fail("INSUFFICIENT", f"{key} at least {amount}", str(balance))
+    context.set(key, balance - amount)
+
+
+def credit(context: LegContext, asset: str, to: Address, amount: int) -> None:
+    """Add to a balance, or revert with OVERFLOW."""
+    key = make_balance_key(asset, to)
+    context.set(key, context.get_amount(key) + amount)
+
+
+def transfer(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`transfer(asset, to, amount)` pays `to` from the signer's balance and exports `amount`."""
+    expect_count(arguments, 3)
+    asset, to, amount = parse_asset(arguments, 0), parse_address(arguments, 1), parse_amount(arguments, 2)
+    debit(context, asset, amount)
+    credit(context, asset, to, amount)
+    context.outputs["amount"] = amount
+
+
+def burn(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`burn(asset, amount)` destroys funds of the signer and exports `amount`."""
+    expect_count(arguments, 2)
+    asset, amount = parse_asset(arguments, 0), parse_amount(arguments, 1)
+    debit(context, asset, amount)
+    context.outputs["amount"] = amount
+
+
+def mint(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`mint(asset, to, amount)` creates funds. The stateless checks ensure that the bundle burns as much (A20)."""
+    expect_count(arguments, 3)
+    asset, to, amount = parse_asset(arguments, 0), parse_address(arguments, 1), parse_amount(arguments, 2)
+    credit(context, asset, to, amount)
+
+
+def read_balance(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`read_balance(asset, address)` exports the address's `balance`."""
+    expect_count(arguments, 2)
+    asset, address = parse_asset(arguments, 0), parse_address(arguments, 1)
+    context.outputs["balance"] = context.get_amount(make_balance_key(asset, address))
+
+
+def send(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`send(destination, asset, to, amount)` debits the signer, adds a message to the outbox and exports `amount`."""
+    expect_count(arguments, 4)
+    origin, destination = context.origin, parse_argument(arguments, 0, int)
+    if destination == origin.rollup or destination not in origin.destinations:
+        context.fail("BAD_DESTINATION", "the id of another rollup that has balances", str(destination))
+    asset, to, amount = parse_asset(arguments, 1), parse_address(arguments, 2), parse_amount(arguments, 3)
+    debit(context, asset, amount)
+    position = (origin.bundle_id, origin.leg, context.operation_index)
+    context.send(CrossRollupMessage(origin.rollup, destination, asset, context.signer, to, amount, *position))
+    context.outputs["amount"] = amount
+
+
+OPERATIONS = {"burn": burn, "mint": mint, "read_balance": read_balance, SEND: send, "transfer": transfer}
+ADDRESS_POSITIONS = {"mint": 1, "read_balance": 1, SEND: 2, "transfer": 1}
+"""The index of each operation's address argument, where clients accept an account's name."""

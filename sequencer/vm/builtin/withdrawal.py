@@ -1,0 +1,36 @@
+"""The operation that withdraws ether from a built-in rollup to the L1 (B6)."""
+
+from __future__ import annotations
+
+from sequencer.protocol.items.assets import make_withdrawn_key
+from sequencer.protocol.items.bundle import WITHDRAW
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.results.claims import NO_PAYEE
+from sequencer.vm.builtin.context import LegContext, Revert, Value, expect_count, parse_amount, parse_argument
+from sequencer.vm.builtin.transfer import debit
+
+
+def withdraw(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """`withdraw(payee, amount)` moves the signer's gwei to the total withdrawn to `payee`, and exports `amount`."""
+    expect_count(arguments, 2)
+    key, amount = make_withdrawn_key(parse_payee(arguments, 0)), parse_amount(arguments, 1)
+    debit(context, ETHER, amount)
+    context.set(key, context.get_amount(key) + amount)
+    context.outputs["amount"] = amount
+
+
+def refuse_withdrawal(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """Replace `withdraw` where the L1 could never pay it. Validators cannot read an external rollup's state."""
+    context.fail("NO_BRIDGE", "an embedded rollup in a network with an L1", "an external rollup, or no L1")
+    withdraw(context, arguments)  # Only access tracing gets here, so a leg's keys are the same on every rollup (A7).
+
+
+def parse_payee(arguments: tuple[Value, ...], index: int) -> bytes:
+    """Return an L1 address other than zero."""
+    payee = parse_argument(arguments, index, bytes)
+    if len(payee) != len(NO_PAYEE) or payee == NO_PAYEE:
+        raise Revert("BAD_ARGUMENT", "a non-zero L1 address of 20 bytes", f"{len(payee)} bytes, 0x{payee[:20].hex()}")
+    return payee
+
+
+OPERATIONS = {WITHDRAW: withdraw}

@@ -1,0 +1,129 @@
+"""The `VM` of an embedded EVM rollup, which executes Ethereum transactions and seals them into blocks (A33)."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import (
+    BASE_FEE,
+    BLOOM_BYTES,
+    COINBASE,
+    EvmBlock,
+    Header,
+    IncludedTransaction,
+    compute_bloom,
+    encode_receipt,
+)
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.trie import compute_list_root
+from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.evm.execution import Environment, Execution, Interpreter, Sliced, TransientStorage
+from sequencer.vm.interface import BlockContext, VMFactory
+
+EMPTY_BLOCK_SECONDS = 2
+"""An idle rollup seals a block this often, so that confirmations and deadlines advance."""
+LOGS_PER_SLICE = 128
+
+
+def make_evm_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
+    """Load the interpreter and return the factory of a rollup's VM."""
+    from sequencer.vm.evm.pyevm.interpreter import execute_transaction
+
+    return partial(EvmVM, rollup, genesis.parameters, execute_transaction)
+
+
+def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
+    """Return a rollup's initial state with block 0, whose extra data makes its hash unique to the rollup."""
+    forced_gas = 0 if genesis.l1 is None else MAX_SEGMENT_FORCED_ITEMS * MAX_FORCED_GAS
+    header = Header(
+        state_root=state.root,
+        gas_limit=genesis.parameters.evm_block_gas_limit + forced_gas,
+        timestamp=genesis.time_ms // 1_000,
+        extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
+    )
+    return state.update(dict(layout.list_head_entries(header)))
+
+
+class EvmVM(BuiltinVM):
+    """Runs transactions on a journal. It has no operations, and bundles of operations cannot address it (A29)."""
+
+    def __init__(self, rollup: Rollup, parameters: Parameters, interpreter: Interpreter, state: StateTree) -> None:
+        super().__init__({}, (), state)
+        self.rollup = rollup
+        self.state: layout.State = self._journal
+        """The current state, including buffered writes."""
+        self.sealed: EvmBlock | None = None
+        """The block that `end_block` sealed, if any."""
+        self._parameters = parameters
+        self._interpreter = interpreter
+        self._transactions: list[IncludedTransaction] = []
+        self._receipts: list[bytes] = []
+        self._bloom = self._gas_used = 0
+        self._has_deposits = False
+
+    def get_environment(self, block: BlockContext) -> Environment:
+        """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
+        head, timestamp = layout.read_head(self.state), block.time_ms // 1_000
+        is_slow = self._parameters.evm_slow_precompiles
+        return Environment(self.rollup.chain_id, head.number + 1, timestamp, head.gas_limit, is_slow)
+
+    def execute_transaction(
+        self, transaction: Transaction, environment: Environment, transient: TransientStorage
+    ) -> Sliced[Execution]:
+        """Run a transaction as `Interpreter` describes. `revert` undoes it, and only `include` adds it to the block."""
+        return self._interpreter(self._journal, environment, transaction, transient)
+
+    def charge(self, transaction: Transaction, gas: int) -> None:
+        """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""
+        price = transaction.get_gas_price(BASE_FEE)
+        for address, nonces, wei in ((transaction.sender, 1, -gas * price), (COINBASE, 0, gas * (price - BASE_FEE))):
+            nonce, balance, code_hash = layout.read_account(self.state, address)
+            account = layout.Account(nonce + nonces, balance + wei, code_hash)
+            self._journal.set(layout.make_account_key(address), account.to_bytes())
+
+    def deposit(self, address: bytes, wei: int) -> int:
+        """Credit ether from the L1 without running code, as EIP-4895 does, and return the state's growth (B5)."""
+        checkpoint, account = self.checkpoint(), layout.read_account(self.state, address)
+        self._journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
+        self._has_deposits = True
+        return self.get_growth_since(checkpoint)
+
+    def include(self, included: IncludedTransaction) -> Sliced[None]:
+        """Append a transaction to the open block. It can have 20,000 logs, so they are encoded in slices."""
+        bloom, logs = 0, list[bytes]()
+        for start in range(0, len(included.logs), LOGS_PER_SLICE):
+            if start:
+                yield
+            part = included.logs[start : start + LOGS_PER_SLICE]
+            bloom |= compute_bloom(part)
+            logs += map(rlp.encode, part)
+        self._bloom |= bloom
+        self._gas_used += included.gas_used
+        self._transactions.append(included)
+        self._receipts.append(encode_receipt(included.raw, included.is_success, self._gas_used, bloom, logs))
+
+    def end_block(self, block: BlockContext) -> None:
+        """Seal a block if the rollup has new transactions or deposits, or has been idle for `EMPTY_BLOCK_SECONDS`."""
+        parent, timestamp = layout.read_head(self.state), block.time_ms // 1_000
+        if not (self._transactions or self._has_deposits) and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
+            return
+        self._journal.flush()
+        header = Header(
+            parent_hash=parent.hash,
+            state_root=self.state_root,
+            transactions_root=compute_list_root(included.raw for included in self._transactions),
+            receipts_root=compute_list_root(self._receipts),
+            logs_bloom=self._bloom.to_bytes(BLOOM_BYTES),
+            number=parent.number + 1,
+            gas_limit=parent.gas_limit,
+            gas_used=self._gas_used,
+            timestamp=timestamp,
+        )
+        self.apply_writes(dict(layout.list_head_entries(header)))
+        self.sealed = EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions))

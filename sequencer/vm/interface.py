@@ -1,0 +1,110 @@
+"""The `VM` protocol, through which the engine executes a rollup.
+
+A leg is the part of a bundle that runs on one rollup. A VM executes legs and can revert them. Ordering, fees and
+the decision to commit are left to the layers above. The engine creates one VM per rollup and block and calls:
+
+    checkpoint, execute_leg, revert    for each bundle; `revert` only if the bundle does not commit
+    flush                              between bundles, to spread hashing over the block
+    end_block, flush                   after the last item
+    state_root, snapshot               after a flush
+
+Dry runs and speculative execution create their own VMs and discard them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple, Protocol, TypeAlias
+
+from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.state.state_tree import StateTree, Writes
+
+Outputs: TypeAlias = Mapping[str, int]
+"""The named values that a leg exports. Later legs of the bundle can reference them (A15)."""
+
+
+class BlockContext(NamedTuple):
+    """The height and timestamp of the block that contains a bundle, even if the bundle runs later (A10)."""
+
+    height: Height
+    time_ms: int
+
+
+class LegFailure(NamedTuple):
+    """The reason that a leg reverted. `expected` and `actual` are explanations for users and are never hashed."""
+
+    rollup: RollupId
+    code: str
+    path: str
+    """The failing step, such as `legs[0].conditions[1]` or `legs[2].operations[0]`."""
+    expected: str
+    actual: str
+
+    @property
+    def reason(self) -> str:
+        """The reason carried by the rollup's NO verdict."""
+        return f"{self.code}@{self.path}"
+
+
+class VM(Protocol):
+    """The deterministic state machine of one rollup. All of its persistent data must be in its state tree."""
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs | LegFailure | None:
+        """Run `bundle.legs[index]` and return its outputs or its failure. No input may cause an exception (A4).
+
+        `earlier_outputs` is indexed by leg and is not None for any leg that this one references. A failed leg may
+        leave partial writes, which the caller reverts. Only the VM of an execution client may return None, which
+        means that the result is not yet known (A38).
+        """
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        """Return every key that a leg without an access set can touch, whatever the state and inputs (A7).
+
+        Return None if the keys cannot be known in advance. The leg's bundle then aborts instead of waiting (A26).
+        """
+
+    def credit_message(self, message: CrossRollupMessage) -> None:
+        """Credit the recipient of a message that was sent to this rollup. This must not fail (A19)."""
+
+    def remove_message(self, message_id: Digest) -> None:
+        """Remove a delivered message from this rollup's outbox."""
+
+    def checkpoint(self) -> int:
+        """Return a marker for `revert` and `get_writes_since`. It is valid until the next flush."""
+
+    def revert(self, checkpoint: int) -> None:
+        """Undo all writes made since the checkpoint."""
+
+    def get_writes_since(self, checkpoint: int) -> Writes:
+        """Return the writes made since the checkpoint."""
+
+    def get_growth_since(self, checkpoint: int) -> int:
+        """Return the bytes by which the state has grown since the checkpoint, which may be negative (A28)."""
+
+    def apply_writes(self, writes: Writes) -> None:
+        """Replay writes from `get_writes_since`, so that speculation can reuse the result of an earlier run."""
+
+    def end_block(self, block: BlockContext) -> None:
+        """Do any work that follows a block's last item, such as sealing a rollup block.
+
+        This must not fail. It must not write a key that legs can read, because a pending bundle runs again when it
+        commits and must get the same result (A11).
+        """
+
+    def flush(self) -> Writes:
+        """Merge the buffered writes into the state tree and return them. They can no longer be reverted."""
+
+    @property
+    def state_root(self) -> Digest:
+        """The root of the state as of the last flush."""
+
+    def snapshot(self) -> StateTree:
+        """Return the immutable state as of the last flush. Queries, proofs and the next block's VM use it."""
+
+
+VMFactory: TypeAlias = Callable[[StateTree], VM]
+"""Creates a particular rollup's VM from its genesis state or a snapshot."""

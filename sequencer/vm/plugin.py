@@ -1,0 +1,233 @@
+"""The checks that turn a mistake in a plug-in VM into a failed leg instead of a stopped network (A40).
+
+`CheckedVM` wraps every plug-in and checks the result of each leg. A plug-in that is a table of operations runs on
+`TableVM`, which also confines reads to the leg's keys and conserves assets. Plug-ins are trusted code, so none of this
+defends against a malicious one.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+
+from sequencer.protocol.codec import U64_MAX, decode
+from sequencer.protocol.items.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, sum_assets
+from sequencer.protocol.items.bundle import (
+    MAX_ACCESS_KEYS_PER_LEG,
+    SEND,
+    AccessMode,
+    Bundle,
+    Leg,
+    is_valid_key,
+    validate_key,
+    validate_name,
+)
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, RollupId
+from sequencer.protocol.state.state_tree import StateTree, Writes
+from sequencer.vm.builtin import transfer
+from sequencer.vm.builtin.context import (
+    LegContext,
+    OperationFunction,
+    OperationTable,
+    Revert,
+    Value,
+    make_outbox_key,
+)
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
+
+VM_ERROR = "VM_ERROR"
+EXTRA_GROWTH_PER_OPERATION = 2_048
+"""The bytes that an operation of a plug-in may add to the state beyond the allowance of a built-in one (A28)."""
+MAX_OUTPUTS_PER_LEG = 32
+MAX_EXPLANATION_LENGTH = 256
+_CODE = re.compile(r"\A[A-Z][A-Z0-9_]{0,31}\Z")
+_PATH = re.compile(r"\A[a-z0-9_.\[\]]{1,64}\Z")
+
+
+def compute_max_growth(leg: Leg) -> int:
+    """Return the most bytes that a leg may add to the state of a plug-in VM (A28)."""
+    return leg.max_growth + EXTRA_GROWTH_PER_OPERATION * len(leg.operations)
+
+
+def check_operations(operations: OperationTable) -> OperationTable:
+    """Return a table in which only the built-in transfer operations can change the supply or the outbox."""
+    return {
+        name: function if function is transfer.OPERATIONS.get(name) else partial(_run_operation, function)
+        for name, function in operations.items()
+    }
+
+
+def _run_operation(function: OperationFunction, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    journal = context.journal
+    checkpoint = journal.checkpoint()
+    try:
+        function(context, arguments)
+        writes = journal.get_writes_since(checkpoint)
+        _check_writes(writes)
+        if any(key.startswith(OUTBOX_PREFIX) for key in writes):
+            raise ValueError("only the built-in operation send can write to the outbox")
+        # The journal does not expose overwritten values, so undo the writes to read them.
+        journal.revert(checkpoint)
+        before = sum_assets((key, journal.get(key) or 0) for key in writes)
+        if before != sum_assets((key, value or 0) for key, value in writes.items()):
+            raise ValueError("only the built-in operations burn and mint can change the supply of an asset")
+        for key, value in writes.items():
+            journal.set(key, value)
+    except Revert:
+        raise
+    except (Exception, SystemExit) as error:
+        raise Revert(VM_ERROR, *_explain(error)) from error
+
+
+class TableVM(BuiltinVM):
+    """Interprets the operations of a plug-in."""
+
+    def __init__(
+        self,
+        operations: OperationTable,
+        dynamic_operations: Collection[str],
+        destinations: Collection[RollupId],
+        state: StateTree,
+    ) -> None:
+        super().__init__(operations, destinations, state)
+        self._dynamic_operations = dynamic_operations
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        if any(operation.name in self._dynamic_operations for operation in leg.operations):
+            return None
+        return _clean_access(super().trace_access(leg))
+
+    def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        """Enforce the implied keys too, since a leg that left them could change the verdict of a pending bundle."""
+        return self.trace_access(leg) if leg.access is None else leg.access_modes
+
+
+class CheckedVM:
+    """Passes calls to a plug-in's VM, and fails any leg whose result the engine could not store or report."""
+
+    def __init__(self, vm: VM) -> None:
+        self._vm = vm
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs | LegFailure:
+        leg, checkpoint = bundle.legs[index], self._vm.checkpoint()
+        try:
+            result = self._vm.execute_leg(bundle, index, earlier_outputs, block)
+            if result is None:
+                raise ValueError("execute_leg must return outputs or a LegFailure")
+            if isinstance(result, LegFailure):
+                return _check_failure(leg, result)
+            self._check_effects(leg, checkpoint)
+            return _check_outputs(result)
+        except (Exception, SystemExit) as error:  # noqa: BLE001 (no item may stop execution, A4)
+            return LegFailure(leg.rollup, VM_ERROR, f"legs[{index}]", *_explain(error))
+
+    def _check_effects(self, leg: Leg, checkpoint: int) -> None:
+        writes = self._vm.get_writes_since(checkpoint)
+        _check_writes(writes)
+        messages = {key: value for key, value in writes.items() if key.startswith(OUTBOX_PREFIX)}
+        if len(messages) != sum(operation.name == SEND for operation in leg.operations):
+            raise ValueError("a leg must add one message to the outbox for each send operation")
+        for key, value in messages.items():
+            if not isinstance(value, bytes) or key != make_outbox_key(decode(value, CrossRollupMessage, key).id):
+                raise ValueError(f"{key} must hold the message with that id")
+        growth, limit = self._vm.get_growth_since(checkpoint), compute_max_growth(leg)
+        if growth > limit:
+            raise ValueError(f"the leg adds {growth} bytes to the state, but at most {limit} are allowed")
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        try:
+            return _clean_access(self._vm.trace_access(leg))
+        except (Exception, SystemExit):  # noqa: BLE001 (unknown keys are always a safe answer, A26)
+            return None
+
+    def credit_message(self, message: CrossRollupMessage) -> None:
+        self._vm.credit_message(message)
+
+    def remove_message(self, message_id: Digest) -> None:
+        self._vm.remove_message(message_id)
+
+    def checkpoint(self) -> int:
+        return self._vm.checkpoint()
+
+    def revert(self, checkpoint: int) -> None:
+        self._vm.revert(checkpoint)
+
+    def get_writes_since(self, checkpoint: int) -> Writes:
+        return self._vm.get_writes_since(checkpoint)
+
+    def get_growth_since(self, checkpoint: int) -> int:
+        return self._vm.get_growth_since(checkpoint)
+
+    def apply_writes(self, writes: Writes) -> None:
+        self._vm.apply_writes(writes)
+
+    def end_block(self, block: BlockContext) -> None:
+        self._vm.end_block(block)
+
+    def flush(self) -> Writes:
+        return self._vm.flush()
+
+    @property
+    def state_root(self) -> Digest:
+        return self._vm.state_root
+
+    def snapshot(self) -> StateTree:
+        return self._vm.snapshot()
+
+
+def _clean_access(access: Mapping[str, AccessMode] | None) -> Mapping[str, AccessMode] | None:
+    """Drop the keys that cannot exist, and treat a set that no leg could declare as unknown."""
+    if access is None or len(access) > MAX_ACCESS_KEYS_PER_LEG:
+        return None
+    return {key: AccessMode(mode) for key, mode in access.items() if is_valid_key(key)}
+
+
+def _check_writes(writes: Writes) -> None:
+    for key, value in writes.items():
+        validate_key(key, repr(key))
+        if value is None or _is_amount(value):
+            continue
+        if key.startswith((BALANCE_PREFIX, POOL_PREFIX)):
+            raise ValueError(f"{key} must hold an integer of 0..{U64_MAX}")
+        if type(value) is not bytes or len(value) > MAX_VALUE_BYTES:
+            raise ValueError(f"{key} must hold an integer of 0..{U64_MAX} or at most {MAX_VALUE_BYTES} bytes")
+
+
+def _check_outputs(outputs: Outputs) -> Outputs:
+    if len(outputs) > MAX_OUTPUTS_PER_LEG:
+        raise ValueError(f"a leg can export at most {MAX_OUTPUTS_PER_LEG} outputs")
+    for name, value in outputs.items():
+        validate_name(name, f"output {name!r}")
+        if not _is_amount(value):
+            raise ValueError(f"output {name} must be an integer of 0..{U64_MAX}")
+    return dict(outputs)
+
+
+def _check_failure(leg: Leg, failure: LegFailure) -> LegFailure:
+    """Return a failure whose reason executors can attest and whose explanation has a bounded size."""
+    if not _CODE.match(failure.code) or not _PATH.match(failure.path):
+        raise ValueError(
+            f"the failure {failure.reason} must have a code of 1..32 characters A-Z 0-9 _ and a leg's path"
+        )
+    return LegFailure(leg.rollup, failure.code, failure.path, _shorten(failure.expected), _shorten(failure.actual))
+
+
+def _is_amount(value: object) -> bool:
+    return type(value) is int and 0 <= value <= U64_MAX
+
+
+def _explain(error: BaseException) -> tuple[str, str]:
+    """Return the `expected` and `actual` of a failure. They are never hashed, so Python versions may differ in them."""
+    try:
+        return "no error in the VM", _shorten(f"{type(error).__name__}: {error}")
+    except ValueError:  # Python refuses to format a very large integer, such as the argument of a KeyError.
+        return "no error in the VM", type(error).__name__
+
+
+def _shorten(text: object) -> str:
+    return str(text)[:MAX_EXPLANATION_LENGTH].encode(errors="replace").decode()

@@ -1,0 +1,82 @@
+"""The definitions of the built-in VMs, and the construction of a rollup's VM from a definition.
+
+`sequencer.vm.discovery` finds the definitions of other VMs, because that requires I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from functools import partial
+
+from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.bundle import WITHDRAW
+from sequencer.protocol.primitives import RollupId
+from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
+from sequencer.vm.builtin.interpreter import BuiltinVM
+from sequencer.vm.client import make_client_factory
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.evm.vm import make_evm_factory
+from sequencer.vm.interface import VMFactory
+from sequencer.vm.plugin import CheckedVM, TableVM, check_operations
+
+_LEDGER_OPERATIONS = {**key_value.OPERATIONS, **transfer.OPERATIONS, **withdrawal.OPERATIONS}
+BUILTIN_VMS: Mapping[str, VMDefinition] = {
+    "amm": VMDefinition(operations={**_LEDGER_OPERATIONS, **amm.OPERATIONS}),
+    ANVIL_VM: VMDefinition(make_factory=make_client_factory),
+    DATA_VM: VMDefinition(),  # Validators order the entries of a data leg and never interpret them (A22).
+    EVM_VM: VMDefinition(make_factory=make_evm_factory),
+    "key_value": VMDefinition(operations=key_value.OPERATIONS),
+    "transfer": VMDefinition(operations=_LEDGER_OPERATIONS),
+}
+
+
+def has_balances(rollup: Rollup) -> bool:
+    """Return whether the rollup has the transfer operations and so accepts messages. This needs no plug-in (A19)."""
+    if rollup.plugin is not None:
+        return rollup.plugin.has_balances
+    return rollup.vm in BUILTIN_VMS and BUILTIN_VMS[rollup.vm].describe().has_balances
+
+
+def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> list[Rollup]:
+    """Return the rollups whose VMs a node needs, given the external rollups that it executes."""
+    return [each for each in genesis.rollups if each.kind is RollupKind.EMBEDDED or each.id in external_rollups]
+
+
+def make_vm_factories(
+    genesis: Genesis, external_rollups: Collection[RollupId] = (), vms: Mapping[str, VMDefinition] = BUILTIN_VMS
+) -> dict[RollupId, VMFactory]:
+    """Return a factory for each rollup that a node executes. Raise `LocalError` if `vms` lacks a matching VM."""
+    factories = {}
+    for rollup in list_executed(genesis, external_rollups):
+        if rollup.vm not in vms:
+            raise LocalError(f"rollup {rollup.name}: unknown VM {rollup.vm!r}; choose one of {', '.join(sorted(vms))}")
+        factories[rollup.id] = make_vm_factory(vms[rollup.vm], rollup, genesis)
+    return factories
+
+
+def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) -> VMFactory:
+    """Return the factory of one rollup's VM. Raise `LocalError` if the definition does not match the genesis."""
+    check_version(definition, rollup)
+    destinations = frozenset(each.id for each in genesis.rollups if has_balances(each))
+    if definition.make_factory is not None:
+        factory = definition.make_factory(rollup, genesis)
+    elif rollup.plugin is None:
+        operations = definition.operations
+        if WITHDRAW in operations and (genesis.l1 is None or rollup.kind is RollupKind.EXTERNAL):
+            operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
+        factory = partial(BuiltinVM, operations, destinations)
+    else:
+        factory = partial(TableVM, check_operations(definition.operations), definition.dynamic_operations, destinations)
+    return factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))
+
+
+def check_version(definition: VMDefinition, rollup: Rollup) -> None:
+    """Raise `LocalError` if the genesis was created with another version of the rollup's plug-in (A40)."""
+    if rollup.plugin is not None and rollup.plugin != definition.describe():
+        found = definition.version if definition.version != rollup.plugin.version else "a modified copy"
+        raise LocalError(
+            f"rollup {rollup.name} needs version {rollup.plugin.version} of the VM {rollup.vm!r}, but {found} is "
+            "installed; install the version that the genesis names, or create a new network",
+            check="vm.version",
+        )

@@ -1,0 +1,69 @@
+"""Simulated committees change under faults, and the checkers notice a lost item or a wrong slashing (I20-I24)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult, SubmissionStatus
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import Simulation
+
+CHANGES = ("validator_joined", "validator_left", "keys_rotated", "hosts_replaced", "validator_slashed")
+
+
+def list_rules(simulation: Simulation) -> list[str]:
+    return [violation.rule for violation in simulation.history.violations]
+
+
+@pytest.mark.slow
+def test_I20_I21_I24_every_kind_of_committee_change_occurs_without_a_violation() -> None:
+    fired, expected = Counter[str](), {*CHANGES, "boundary_crash", "boundary_crash_all", "state_sync"}
+    for seed in range(20):
+        result = run_seed(seed, SimulationOptions(epochs="always", byzantine=1, behaviours=("conflicting_voter",)))
+        assert result.violations == ()
+        assert result.epoch_changes >= 3
+        fired.update(result.fired)
+        if expected <= fired.keys():
+            break
+    assert expected <= fired.keys()
+
+
+def test_I22_accepted_transaction_is_not_resent_and_its_loss_is_reported() -> None:
+    simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
+    simulation.clients.start(simulation.nodes, {0})  # No node is running, so every submission is lost.
+    simulation.advance(10 * SECOND)
+    accepted = tuple(SubmissionResult(SubmissionStatus.ACCEPTED, each) for each in simulation.clients.bundles)
+    simulation.clients.on_response(simulation.nodes[0], RespondToSubmission(1, accepted))
+    simulation.clients.check_end()
+    assert list_rules(simulation) == ["I22"]
+
+
+def test_I23_epoch_that_does_not_end_is_reported() -> None:
+    simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
+    simulation.epochs.check_end(simulation.nodes)
+    assert list_rules(simulation) == []
+    simulation.advance(20 * SECOND)
+    simulation.epochs.check_end(simulation.nodes)
+    assert list_rules(simulation) == ["I23"]
+
+
+@pytest.mark.parametrize(
+    ("is_equivocator", "is_slashed", "rules"), [(True, True, []), (True, False, ["I24"]), (False, True, ["I24"])]
+)
+def test_I24_only_the_slashing_of_exactly_the_equivocators_passes(
+    is_equivocator: bool, is_slashed: bool, rules: list[str]
+) -> None:
+    simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
+    account, stakes = simulation.genesis.committee.validators[1].account, simulation.reference.staking.stakes
+    if is_equivocator:
+        simulation.history.faulty.add(1)
+        simulation.evidence.equivocators[account] = 0
+    stakes[account] = replace(stakes[account], is_slashed=is_slashed)
+    simulation.advance(20 * SECOND)
+    simulation.staking.check_end()
+    assert list_rules(simulation) == rules

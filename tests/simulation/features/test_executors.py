@@ -1,0 +1,104 @@
+"""External rollups in the simulated network: faulty executors, recovery, and the checkers that observe them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+
+from sequencer.execution.engine.engine import ExecutionEngine, make_genesis_states
+from sequencer.protocol.host.effects import PublishExecutorVotes
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.replica.attestation import attester
+from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
+from sequencer.testing.simulation.executors import cluster
+from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS
+from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer.testing.simulation.simulator import Simulation
+
+PARAMETERS = replace(SIMULATION_PARAMETERS, pace_ms=400, idle_ms=800)
+CALM = SimulationOptions(external="always", faults=(), parameters=PARAMETERS)
+CRASH = Fault("executor_crash", 0, 2 * SECOND, 28 * SECOND, (4, 5, 6, 7))
+OUTAGE = SimulationOptions(plan=(CRASH,), parameters=PARAMETERS)
+
+
+def find_seed(behaviour: str) -> int:
+    return next(seed for seed in count() if cluster.draw_executor_behaviour(str(seed)) == behaviour)
+
+
+HONEST_SEED = find_seed("honest_executors")
+
+
+@pytest.mark.parametrize("behaviour", [name for name, faulty in EXECUTOR_BEHAVIOURS.items() if faulty])
+def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
+    result = run_seed(find_seed(behaviour), CALM)
+    assert result.violations == ()
+    assert result.fired[behaviour]
+    assert result.external["recoveries_checked"]
+
+
+def test_I15_run_with_executors_is_repeatable_and_exercises_every_feature() -> None:
+    result = run_seed(HONEST_SEED, CALM)
+    assert result.violations == ()
+    assert result == run_seed(HONEST_SEED, CALM)
+    features = {f"committed_{name}" for name in ("joint", "references", "data", "after_waiting", "pay")}
+    assert features | {"messages_delivered", "executor_states_checked"} <= result.external.keys()
+
+
+@pytest.mark.parametrize("offset_ms", [30_000, -3_600_000])
+def test_A13_restarted_executors_lift_the_suspension_whatever_their_clocks_show(
+    monkeypatch: pytest.MonkeyPatch, offset_ms: int
+) -> None:
+    monkeypatch.setattr(cluster, "WALL_OFFSETS_MS", (offset_ms,))
+    result = run_seed(HONEST_SEED, OUTAGE)
+    assert result.violations == ()
+    assert result.external["suspensions_lifted"] > 0
+    assert result.external["recoveries_checked"] == 2
+
+
+def test_A13_executor_attests_nothing_while_it_downloads_old_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    parameters = replace(PARAMETERS, pace_ms=100, idle_ms=100, commitment_interval_ms=200)
+    simulation = Simulation(HONEST_SEED, SimulationOptions(external="always", parameters=parameters))
+    simulation.start()
+    node = simulation.executors.nodes[0]
+    for executor in simulation.executors.nodes:
+        executor.crash()
+    while len(simulation.history.log) < 120:
+        simulation.advance(SECOND)
+        assert not simulation.history.has_failed
+    heights: list[int] = []
+    monkeypatch.setitem(
+        node._actions,
+        PublishExecutorVotes,
+        lambda effect: heights.extend(vote.attestation.number for vote in effect.votes),
+    )
+    node.boot()
+    simulation.network.reconnect_node(node.index)
+    simulation.advance(5 * SECOND)
+    assert min(heights) > 115 - parameters.max_delivery_lag
+
+
+def test_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attester, "HEARTBEAT_HEIGHTS", 10**9)
+    assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "I19"
+
+
+def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    simulation = Simulation(HONEST_SEED, CALM)
+    initial = make_genesis_states(simulation.genesis)
+    get_state = ExecutionEngine.get_state
+
+    def get_stale_state(engine: ExecutionEngine, rollup: int) -> StateTree:
+        return initial[rollup] if rollup == EXTERNAL_ROLLUP else get_state(engine, rollup)
+
+    monkeypatch.setattr(ExecutionEngine, "get_state", get_stale_state)
+    assert simulation.run().violations[0].rule == "I16"
+
+
+def test_I18_bundle_that_outlives_its_deadline_is_reported() -> None:
+    assert run_seed(HONEST_SEED, OUTAGE, MUTANTS["timeout_late"].apply).violations[0].rule == "I18"

@@ -1,0 +1,91 @@
+"""An engine harness with two embedded EVM rollups, and helpers that sign transactions and bundles."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.state import Account, list_account_entries, read_account, read_storage
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
+from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key, make_evm_state
+from tests.support.core.execution import GENESIS, EngineHarness, verify_token
+
+CHAIN_A, CHAIN_B = 901, 902
+ROLLUPS = {CHAIN_A: 4, CHAIN_B: 5}
+"""The rollup id of each chain id."""
+KEYS = {get_address(derive_key(index)): derive_key(index) for index in range(4)}
+ALICE, BOB, CAROL, DAVE = KEYS
+FOREVER = 2**40
+
+
+def make_evm_genesis(contracts: Mapping[bytes, bytes] = {}, base: Genesis = GENESIS, **parameters: Any) -> Genesis:
+    """Add the rollups evm-a and evm-b to a genesis. Both have the devnet's state, and this code by address."""
+    state = make_evm_state()
+    for address, code in contracts.items():
+        state.update(list_account_entries(address, code=code))
+    rollups = [
+        Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=chain_id)
+        for name, (chain_id, rollup) in zip(("evm-a", "evm-b"), ROLLUPS.items(), strict=True)
+    ]
+    return replace(base, rollups=(*base.rollups, *rollups), parameters=replace(base.parameters, **parameters))
+
+
+def sign(transaction: Transaction) -> Transaction:
+    return sign_transaction(transaction, KEYS[transaction.sender])
+
+
+def encode_plain(transaction: Transaction, conditions: Sequence[EvmCondition] = ()) -> bytes:
+    """Sign a transaction and return its item."""
+    return encode_evm_item([sign(transaction).raw], conditions=conditions)
+
+
+class EvmHarness(EngineHarness):
+    """Assigns nonces, and executes blocks of encoded items."""
+
+    def __init__(self, genesis: Genesis | None = None) -> None:
+        super().__init__(genesis or make_evm_genesis())
+        self.nonces: Counter[tuple[int, bytes]] = Counter()
+
+    def make(self, chain_id: int = CHAIN_A, sender: bytes = ALICE, **fields: Any) -> Transaction:
+        """Return an unsigned transaction. Unless `nonce` is given, it takes the sender's next one."""
+        if "nonce" not in fields:
+            fields["nonce"] = self.nonces[chain_id, sender]
+            self.nonces[chain_id, sender] += 1
+        fields = {"gas": 100_000, "to": BOB, "max_fee_per_gas": BASE_FEE, **fields}
+        return Transaction(chain_id=chain_id, sender=sender, **fields)
+
+    def bind(
+        self, *legs: Transaction, valid_until: int = FOREVER, conditions: Sequence[EvmCondition] = ()
+    ) -> list[bytes]:
+        """Return the signed raw transactions of a bundle."""
+        binding = compute_binding(self.genesis.chain_id, valid_until, hash_conditions(conditions), legs)
+        return [sign(add_marker(leg, binding)).raw for leg in legs]
+
+    def encode_bundle(
+        self, *legs: Transaction, valid_until: int = FOREVER, conditions: Sequence[EvmCondition] = ()
+    ) -> bytes:
+        """Bind and sign the legs, and return their item."""
+        return encode_evm_item(
+            self.bind(*legs, valid_until=valid_until, conditions=conditions), valid_until, conditions
+        )
+
+    def check_item(self, item: bytes) -> CheckedItem:
+        return check_item(item, self.genesis.item_rules, verify_token)
+
+    def run(self, *items: bytes, step_work: int = 64, step_ms: int = 40) -> ExecutedBlock:
+        """Execute one block."""
+        return self.execute_items([(item, self.check_item(item)) for item in items], step_work, step_ms)
+
+    def get_account(self, chain_id: int, address: bytes) -> Account:
+        return read_account(self.engine.get_state(ROLLUPS[chain_id]), address)
+
+    def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
+        return read_storage(self.engine.get_state(ROLLUPS[chain_id]), address, slot)

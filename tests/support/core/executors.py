@@ -1,0 +1,147 @@
+"""A genesis with external rollups, and helpers that build their bundles, votes and blocks.
+
+Alpha is embedded, gamma has three executors, and delta has one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorVote,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+    compute_attestation_signing_bytes,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.bundle import AccessMode, Bundle, Condition, Leg, Operation
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.runtime.signatures import SimulatedSigner
+from tests.support.core.committee import TOKEN_SCHEME, VERIFY, make_genesis, make_payer, name_digest
+
+ALPHA, GAMMA, DELTA = 1, 3, 4
+EXECUTORS = {GAMMA: 3, DELTA: 1}
+"""The number of executors of each external rollup."""
+EMPTY_ASSUMPTION = compute_assumption((), ())
+
+
+def make_executor_signer(rollup: int, index: int) -> SimulatedSigner:
+    """Return the key of an executor."""
+    return TOKEN_SCHEME.make_signer(f"executor {rollup} {index}")
+
+
+def make_executors(rollup: int) -> tuple[GenesisExecutor, ...]:
+    """Return a rollup's executor set."""
+    return tuple(
+        GenesisExecutor(f"executor{rollup}-{index}", make_executor_signer(rollup, index).public_key)
+        for index in range(EXECUTORS[rollup])
+    )
+
+
+def make_external_genesis() -> Genesis:
+    """Return the genesis. All of its rollups use the `key_value` VM."""
+    external = [
+        Rollup(rollup, name, "key_value", RollupKind.EXTERNAL, (), make_executors(rollup))
+        for rollup, name in ((GAMMA, "gamma"), (DELTA, "delta"))
+    ]
+    genesis = make_genesis()
+    return replace(genesis, rollups=(*genesis.rollups, *external))
+
+
+GENESIS = make_external_genesis()
+
+
+def make_verdict(
+    name: str,
+    rollup: int = GAMMA,
+    verdict: Verdict = Verdict.YES,
+    assumption: Digest = EMPTY_ASSUMPTION,
+) -> VerdictAttestation:
+    """Return a verdict on the bundle whose id is `name_digest(name)`."""
+    reason = "" if verdict is Verdict.YES else "TOO_LOW@legs[0].conditions[0]"
+    return VerdictAttestation(rollup, name_digest(name), verdict, reason, (), assumption)
+
+
+def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:
+    """Return the vote of executor `index` of the attestation's rollup."""
+    signer = make_executor_signer(attestation.rollup, index)
+    return ExecutorVote(
+        attestation, index, signer.sign(compute_attestation_signing_bytes(genesis.chain_id, attestation))
+    )
+
+
+def sign_votes(attestation: Attestation, indices: Iterable[int], genesis: Genesis = GENESIS) -> list[ExecutorVote]:
+    """Return one vote for each executor in `indices`."""
+    return [sign_vote(attestation, index, genesis) for index in indices]
+
+
+def make_leg(rollup: RollupId, *operations: Operation, conditions: tuple[Condition, ...] = ()) -> Leg:
+    """Return a leg of payer 0 with write access to its operations' keys and read access to its conditions' keys."""
+    access = {str(getattr(condition, "key", "kv/none")): AccessMode.READ for condition in conditions}
+    access.update({str(operation.arguments[0]): AccessMode.WRITE for operation in operations})
+    return Leg(rollup, make_payer(0), conditions, operations, tuple(sorted(access.items())))
+
+
+def put(rollup: RollupId, key: str, *conditions: Condition) -> Leg:
+    """Return a leg that sets a key if its conditions hold."""
+    return make_leg(rollup, Operation("set", (f"kv/{key}", 1)), conditions=conditions)
+
+
+class LogHarness:
+    """Builds a log of one payer's bundles and executes it on each of the given engines."""
+
+    def __init__(self, *nodes: ExecutionEngine, genesis: Genesis = GENESIS) -> None:
+        self.genesis = genesis
+        self.nodes = nodes
+        self._sequence = 0
+        self.items: list[CheckedItem] = []
+        """The items of the latest block."""
+
+    def sign(self, *legs: Leg, decide_within: int = 8, deps: tuple[Digest, ...] = ()) -> SignedBundle:
+        """Return the payer's next bundle."""
+        signer = TOKEN_SCHEME.make_signer("payer 0")
+        within = decide_within if any(leg.rollup in EXECUTORS for leg in legs) else 0
+        bundle = Bundle(self.genesis.chain_id, signer.public_key, 0, self._sequence, 0, 2**40, within, deps, legs)
+        self._sequence += 1
+        return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
+
+    def add(self, *items: bytes, step_ms: int = 40) -> ExecutedBlock:
+        """Execute one block on every engine and return the first engine's result."""
+        checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
+        self.items = [item for _, item in checked]
+        header = make_child(self.nodes[0].header, step_ms)
+        blocks = []
+        for node in self.nodes:
+            node.begin(header, checked)
+            while not node.step(max(1, len(checked))):
+                pass
+            blocks.append(node.finish())
+        return blocks[0]
+
+    def order(self, *bundles: SignedBundle) -> ExecutedBlock:
+        """Execute a block of bundles."""
+        return self.add(*[bundle.item_bytes for bundle in bundles])
+
+    def certify(self, *attestations: Attestation) -> ExecutedBlock:
+        """Execute a block of certificates, each signed by just enough executors."""
+        thresholds = [
+            self.genesis.item_rules.executor_sets[attestation.rollup].threshold for attestation in attestations
+        ]
+        votes = [sign_votes(s, range(count), self.genesis) for s, count in zip(attestations, thresholds, strict=True)]
+        return self.add(*[make_executor_certificate(signed).item_bytes for signed in votes])
+
+
+def make_child(parent: BlockHeader, step_ms: int) -> BlockHeader:
+    """Return a header that follows `parent`."""
+    time_ms = parent.time_ms + step_ms
+    return BlockHeader(
+        parent.epoch, parent.view + 1, parent.height + 1, parent.view, parent.digest, time_ms, 0, parent.cut
+    )

@@ -1,0 +1,38 @@
+"""Networks with an L1, and INBOX items that their validators have signed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sequencer.execution.atomicity.inbox import read_inbox_position
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.inbox import Entry, Segment, encode_inbox_item
+from tests.support.core.execution import sign_token
+
+L1_KEYS = [bytes([index + 1]) * 32 for index in range(4)]
+L1_SENDER = b"\x51" * 20
+L1 = L1Config(31_337, b"\xc0" * 20)
+
+
+def add_l1(genesis: Genesis) -> Genesis:
+    """Return a genesis of four validators with an L1, and without its EVM accounts, which hold unbacked ether."""
+    keys = zip(genesis.validators, L1_KEYS, strict=True)
+    validators = tuple(replace(validator, l1_address=get_address(key)) for validator, key in keys)
+    rollups = tuple(replace(each, state=()) if each.vm == "evm" else each for each in genesis.rollups)
+    return replace(genesis, validators=validators, rollups=rollups, l1=L1)
+
+
+def make_next_segment(engine: ExecutionEngine, *entries: Entry) -> Segment:
+    """Return the segment that continues the engine's inbox."""
+    return Segment(*read_inbox_position(engine.get_system_value), tuple(entry.to_bytes() for entry in entries))
+
+
+def certify_segment(genesis: Genesis, segment: Segment, signers: Sequence[int] = (0, 1, 2), epoch: int = 0) -> bytes:
+    """Return an INBOX item with the fake signatures of `sign_token`."""
+    message = segment.compute_signing_bytes(genesis.chain_id, epoch)
+    keys = [genesis.validators[signer].public_key for signer in signers]
+    return encode_inbox_item(segment, epoch, [(key, sign_token(key, message)) for key in keys])

@@ -1,0 +1,139 @@
+"""A harness for `Mempool`, with fake accounts, a fake lane and a manual clock."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from sequencer.ordering.mempool.mempool import Mempool
+from sequencer.ordering.mempool.screening import ScreenedItems
+from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult
+from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.item import CheckedItem, SignedBundle
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address, Digest, Height, Instant
+from tests.support.core.committee import PARAMETERS, at, make_payer, name_digest
+
+CHAIN_ID = name_digest("chain")
+ALICE, BOB = make_payer(0), make_payer(1)
+FEE = PARAMETERS.fee_base + PARAMETERS.fee_per_operation
+FOREVER = 2**63
+
+
+def make_bundle(
+    sequence: int = 0,
+    payer: Address = ALICE,
+    channel: int = 0,
+    valid_from: int = 0,
+    valid_until: int = FOREVER,
+    label: int = 1,
+    decide_within: int = 0,
+) -> SignedBundle:
+    """Return a bundle with one operation. `label` distinguishes bundles with the same sequence number."""
+    leg = Leg(1, payer, (), (Operation("set", ("key", label)),), None)
+    return SignedBundle(
+        Bundle(CHAIN_ID, payer, channel, sequence, valid_from, valid_until, decide_within, (), (leg,)), (bytes(64),)
+    )
+
+
+@dataclass
+class FakeAccounts:
+    """An `AccountState` whose sequence numbers and fee balances are set by the test."""
+
+    height: Height = 0
+    sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
+    fee_balances: dict[Address, int] = field(default_factory=dict)
+    unfunded: set[Digest] = field(default_factory=set)
+    """Ids of bundles to reject as unfunded regardless of the balance."""
+    time_ms: int = 0
+    available_gas: int = 0
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
+        raise NotImplementedError("tests of Ethereum transactions use a real engine")
+
+    def get_sequence(self, payer: Address, channel: int) -> int:
+        return self.sequences.get((payer, channel), 0)
+
+    def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
+        return None
+
+    def check_admission(
+        self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
+    ) -> Rejection | None:
+        if bundle.sequence < expected_sequence:
+            return Rejection(Reason.SEQUENCE_USED, "item.body.sequence")
+        if height < bundle.valid_from:
+            return Rejection(Reason.NOT_YET_VALID, "item.body.valid_from")
+        if height > bundle.valid_until:
+            return Rejection(Reason.EXPIRED, "item.body.valid_until")
+        if bundle.id in self.unfunded or self.fee_balances.get(bundle.payer, 10**9) < pending_fees + FEE:
+            return Rejection(Reason.UNFUNDED, "item.body.payer")
+        return None
+
+
+class MempoolHarness:
+    """One node's mempool. `in_lane` lists the ids that it has passed to its lane."""
+
+    def __init__(
+        self,
+        index: int | None = 0,
+        has_lane: bool = True,
+        is_gossip: bool = True,
+        parameters: Parameters = PARAMETERS,
+    ) -> None:
+        self.accounts = FakeAccounts()
+        self.in_lane: list[Digest] = []
+        self.has_capacity = True
+        lane = self._add_to_lane if has_lane else None
+        self.mempool = Mempool(parameters, 4, index, self.accounts, lane, is_gossip)
+        self.now_ms = 0
+        self._requests = 0
+
+    def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
+        if self.has_capacity:
+            self.in_lane.append(item_id)
+        return self.has_capacity
+
+    def submit(self, *items: CheckedItem) -> list[SubmissionResult]:
+        """Submit one request and return its results, or an empty list if the response is deferred."""
+        self._requests += 1
+        raw = [item.item_bytes if isinstance(item, SignedBundle) else b"raw" for item in items]
+        self.mempool.on_submitted(self._requests, ScreenedItems(raw), items, at(self.now_ms))
+        return [s for response in self.responses() if response.request == self._requests for s in response.submissions]
+
+    def gossip(self, *items: CheckedItem) -> None:
+        self.mempool.on_gossiped(items, at(self.now_ms))
+
+    def responses(self) -> list[RespondToSubmission]:
+        return self.mempool.output.responses.drain()
+
+    def published(self) -> list[bytes]:
+        return [item for publication in self.mempool.output.gossip.drain() for item in publication.items]
+
+    def batch(self, *bundles: SignedBundle) -> list[RespondToSubmission]:
+        self.mempool.on_batched([bundle.id for bundle in bundles])
+        return self.responses()
+
+    def execute(
+        self, *consumed: SignedBundle, own: tuple[SignedBundle, ...] = (), rejected: tuple[SignedBundle, ...] = ()
+    ) -> None:
+        """Execute a block that consumes the sequence numbers of `consumed`.
+
+        `own` are the block's bundles from this node's lane, and `rejected` those that hit a pending limit.
+        """
+        self.accounts.height += 1
+        for bundle in consumed:
+            key = (bundle.bundle.payer, bundle.bundle.channel)
+            self.accounts.sequences[key] = bundle.bundle.sequence + 1
+        touched = [(b.bundle.payer, b.bundle.channel) for b in (*consumed, *own)]
+        consumers = {((b.bundle.payer, b.bundle.channel), b.bundle.sequence): b.id for b in consumed}
+        over_capacity = {bundle.id for bundle in rejected}
+        self.mempool.on_executed(
+            touched, [b.id for b in own], self.accounts.height, at(self.now_ms), consumers, over_capacity
+        )
+
+    def advance_to(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+        self.mempool.on_timer(at(now_ms))

@@ -1,0 +1,147 @@
+"""A short executed chain and a genuine proof file of every kind, for the tests of the light client."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root
+from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_message_proof, build_receipt
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
+from sequencer.protocol.light import VerifiedFile, verify_file
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.results.proofs import encode_certificate_file
+from tests.support.core.execution import (
+    ALICE,
+    ALPHA,
+    BOB,
+    CAROL,
+    GAMMA,
+    GENESIS,
+    EngineHarness,
+    make_leg,
+    set_key,
+    sign_certificate,
+    transfer,
+)
+from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
+
+LEG = make_leg(ALPHA, transfer(BOB, 5))
+FAILING_LEG = make_leg(GAMMA, set_key("kv/m"), conditions=(AtLeast("kv/absent", 1),))
+MESSAGES = tuple(
+    CrossRollupMessage(ALPHA, GAMMA, "USD", ALICE, BOB, amount, bytes(32), 0, amount) for amount in range(1, 6)
+)
+
+
+class ProofFixture:
+    """Three blocks, of which the last is certified.
+
+    Height 1 has five transfers on alpha, a malformed item, a committed bundle (alpha, gamma, alpha) and an aborted
+    bundle (alpha, gamma). Height 2 is empty, and height 3 has one transfer on alpha.
+    """
+
+    def __init__(self) -> None:
+        harness = self.harness = EngineHarness()
+        self.committed = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
+        self.aborted = harness.make_bundle(LEG, FAILING_LEG)
+        others = [harness.check(harness.make_bundle(LEG, payer=CAROL)) for _ in range(5)]
+        malformed = (b"wrong", Rejection(Reason.MALFORMED, "item"))
+        items = [*others, malformed, harness.check(self.committed), harness.check(self.aborted)]
+        self.block = harness.execute_items(items)
+        self.empty, self.alpha_only = harness.execute(), harness.execute(harness.make_bundle(LEG))
+        self.later = harness.get_commitments(2)
+        self.certificate = sign_certificate(self.later[-1])
+
+    def receipt(self, bundle_id: Digest) -> bytes:
+        return build_receipt(self.block, self.later, self.certificate, bundle_id)
+
+    def inclusion(self, index: int) -> bytes:
+        return build_inclusion_proof(self.block, self.later, self.certificate, index)
+
+    def list(self, namespace: int) -> bytes:
+        return build_list_proof(self.block, self.later, self.certificate, namespace)
+
+
+PROOF_FIXTURE = ProofFixture()
+
+
+def chain_blocks(blocks: Sequence[ExecutedBlock]) -> tuple[ExecutedBlock, ...]:
+    """Recompute the commitments of edited blocks and link them into a chain."""
+    chained: list[ExecutedBlock] = []
+    for block in blocks:
+        changes = {
+            "outcome_root": compute_outcome_root(block.outcomes),
+            "exec_root": compute_exec_root(block.exec_entries),
+            "parent": chained[-1].commitment.digest if chained else block.commitment.parent,
+        }
+        chained.append(replace(block, commitment=replace(block.commitment, **changes)))  # type: ignore[arg-type] # digests
+    return tuple(chained)
+
+
+def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: str = "TIMEOUT:delta") -> bytes:
+    """Return the receipt of a bundle that is ordered at height 1 and decided `heights` blocks later."""
+    harness = EngineHarness()
+    bundle = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")))
+    harness.execute(bundle, harness.make_bundle(LEG))
+    harness.execute_empty(heights + 1)
+    blocks = list(harness.blocks)
+    result = replace(blocks[0].results[0], status=Status.PENDING)
+    outcome = next(leaf for leaf in blocks[0].outcomes if leaf.bundle_id == bundle.id)
+    blocks[0] = replace(
+        blocks[0],
+        results=(result, *blocks[0].results[1:]),
+        outcomes=tuple(leaf for leaf in blocks[0].outcomes if leaf != outcome),
+    )
+    blocks[heights] = replace(blocks[heights], outcomes=(OutcomeLeaf(bundle.id, status, reason),))
+    chained = chain_blocks(blocks)
+    later = [block.commitment for block in chained[1:]]
+    return build_receipt(chained[0], later, sign_certificate(later[-1]), bundle.id, chained[heights])
+
+
+def make_message_proof(index: int = 2) -> bytes:
+    """Return the proof of one of five messages in alpha's outbox."""
+    leaves = tuple(message.to_bytes() for message in MESSAGES)
+    entries = tuple(
+        entry._replace(outbox_root=compute_root(leaves)) if entry.namespace == ALPHA else entry
+        for entry in PROOF_FIXTURE.block.exec_entries
+    )
+    (block,) = chain_blocks([replace(PROOF_FIXTURE.block, exec_entries=entries)])
+    delivery = MessageDelivery(MESSAGES[index], block.header.height, MerklePath.build(leaves, index))
+    return build_message_proof(block, (), sign_certificate(block.commitment), delivery)
+
+
+def make_verdict(signers: Sequence[int] = (0, 1)) -> bytes:
+    """Return the file of a verdict that these executors of delta signed."""
+    attestation = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
+    return encode_certificate_file(sign_attestation(attestation, signers))
+
+
+PROOF_FILES: dict[str, Callable[[], bytes]] = {
+    "receipt": lambda: PROOF_FIXTURE.receipt(PROOF_FIXTURE.aborted.id),
+    "late receipt": make_late_receipt,
+    "inclusion of a bundle": lambda: PROOF_FIXTURE.inclusion(6),
+    "inclusion of a malformed item": lambda: PROOF_FIXTURE.inclusion(5),
+    "list of a rollup": lambda: PROOF_FIXTURE.list(ALPHA),
+    "list of the system": lambda: PROOF_FIXTURE.list(0),
+    "absence between": lambda: PROOF_FIXTURE.list(2),
+    "absence above": lambda: build_list_proof(PROOF_FIXTURE.alpha_only, (), PROOF_FIXTURE.certificate, GAMMA),
+    "absence in an empty block": lambda: build_list_proof(
+        PROOF_FIXTURE.empty, PROOF_FIXTURE.later[1:], PROOF_FIXTURE.certificate, ALPHA
+    ),
+    "message": make_message_proof,
+    "verdict": make_verdict,
+}
+
+
+def verify(data: bytes, genesis: Genesis | None = None) -> VerifiedFile:
+    """Verify a file, by default under the genesis for which this module built it."""
+    is_attested = data[2:].startswith(b"ssq-certificate")
+    return verify_file(data, genesis or (EXTERNAL_GENESIS if is_attested else GENESIS), verify_ed25519)

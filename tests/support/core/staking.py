@@ -1,0 +1,153 @@
+"""Runs staking operations on the engine and on the executable specification, and compares them after every block."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from hashlib import sha256
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.ledger import Stake, read_stake
+from sequencer.protocol.chain.block import FLAG_CLOSING
+from sequencer.protocol.chain.evidence import SIGNATURE_KINDS, EvidenceKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.chain.staking import Registration, make_registration
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence, SignedHash
+from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.signing import compute_signing_bytes
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from tests.support.core.execution import make_child, make_genesis
+
+UNIT = 1_000_000
+EPOCH_MS = 1_000
+UNBONDING_MS = 5_000
+L1 = L1Config(31_337, b"\7" * 20)
+
+
+def make_seed(name: str) -> bytes:
+    return sha256(name.encode()).digest()
+
+
+def make_signer(name: str) -> Ed25519Signer:
+    return Ed25519Signer(make_seed(name))
+
+
+def get_account(owner: int) -> Address:
+    return make_signer(f"account {owner}").public_key
+
+
+@dataclass(frozen=True)
+class KeyNames:
+    """The names from which a validator's keys are derived."""
+
+    consensus: str
+    l1: str
+    hosts: tuple[str, str, str]
+
+    @classmethod
+    def of(cls, name: str) -> KeyNames:
+        return cls(name, name, (f"{name} votes", f"{name} data", f"{name} open"))
+
+    def register(self, chain_id: bytes, owner: int, name: str = "", address: str = "") -> Registration:
+        keys = PrivateKeys(make_signer(self.consensus), make_seed(self.l1), make_seed(f"{self.l1} decryption"))
+        hosts = [make_signer(each) for each in self.hosts]
+        return make_registration(chain_id, get_account(owner), name or f"v{owner}", keys, hosts, address)
+
+
+def make_staking_genesis(
+    powers: tuple[int, ...] = (1, 1, 1, 1), accounts: int = 10, l1: L1Config | None = None
+) -> Genesis:
+    """Return a genesis in which account i owns the validator "v<i>", whose keys are `KeyNames.of("v<i>")`."""
+    validators = []
+    for index, power in enumerate(powers):
+        each = KeyNames.of(f"v{index}").register(bytes(32), index)
+        votes, data, open_host = each.peer_ids
+        keys = (get_account(index), get_address(make_seed(f"v{index}")), each.encryption_key)
+        validators.append(GenesisValidator(each.name, each.public_key, power, votes, data, open_host, *keys))
+    genesis = make_genesis([get_account(owner) for owner in range(accounts)], fee_balance=10_000 * UNIT)
+    parameters = Parameters(epoch_ms=EPOCH_MS, unbonding_ms=UNBONDING_MS, stake_unit=UNIT)
+    rollups = genesis.rollups[2:]
+    return replace(genesis, validators=tuple(validators), rollups=rollups, parameters=parameters, l1=l1)
+
+
+def make_offence(genesis: Genesis, key: str, epoch: int, kind: int = 1) -> ConsensusOffence:
+    """Return a real equivocation by the consensus key with this name."""
+    signer, halves = make_signer(key), []
+    for signature_kind, digest in zip(SIGNATURE_KINDS[EvidenceKind(kind)], (bytes(32), b"\1" * 32), strict=True):
+        message = compute_signing_bytes(genesis.chain_id, epoch, signature_kind, 7, digest)
+        halves.append(SignedHash(digest, signer.sign(message)))
+    return ConsensusOffence(signer.public_key, kind, epoch, 7, *halves)
+
+
+class StakingChain:
+    """Each operation runs in its own block and returns its revert code or rejection, which is empty on success."""
+
+    def __init__(self, genesis: Genesis | None = None) -> None:
+        self.genesis = genesis or make_staking_genesis()
+        self.engine = ExecutionEngine(self.genesis)
+        self.reference = ReferenceInterpreter(self.genesis)
+        self._supply = self._sum_supply()
+
+    @property
+    def epoch(self) -> int:
+        return self.engine.header.epoch + self.engine.header.is_closing
+
+    def _sum_supply(self) -> int:
+        state = dict(self.engine.get_state(SYSTEM_NAMESPACE).get_entries())
+        stakes = [read_stake(state.get, bytes.fromhex(key[6:])) for key in state if key.startswith("stake/")]
+        assert state.get("staked", 0) == sum(each.bonded + each.unbonding for each in stakes)
+        return sum(int(value) for key, value in state.items() if key.split("/")[0] in ("deposit", "burned", "staked"))
+
+    def execute(self, *items: bytes, step_ms: int = 1, is_closing: bool = False) -> list[str]:
+        engine = self.engine
+        header = make_child(engine.header.get_base(engine.committees.get_committee(self.epoch).size), step_ms)
+        header = replace(header, flags=FLAG_CLOSING) if is_closing else header
+        checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
+        engine.begin(header, checked)
+        while not engine.step(256):
+            pass
+        results = engine.finish().results
+        assert results == self.reference.apply(header, checked)
+        assert dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()) == self.reference.system_state
+        assert self._sum_supply() == self._supply
+        return [each.reason.removeprefix("NO:system:").partition("@")[0] for each in results]
+
+    def make_item(self, owner: int, name: str, *arguments: Argument) -> bytes:
+        """Return a signed system item."""
+        account = get_account(owner)
+        leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
+        sequence = self.engine.get_sequence(account, 0)
+        bundle = Bundle(self.genesis.chain_id, account, 0, sequence, 0, 2**40, 0, (), (leg,))
+        return SignedBundle(bundle, (make_signer(f"account {owner}").sign(bundle.signing_bytes),)).item_bytes
+
+    def run(self, owner: int, name: str, *arguments: Argument) -> str:
+        return self.execute(self.make_item(owner, name, *arguments))[0]
+
+    def set_keys(self, owner: int, keys: KeyNames, name: str = "", address: str = "") -> str:
+        return self.run(owner, "set_keys", encode(keys.register(self.genesis.chain_id, owner, name, address)))
+
+    def join(self, owner: int, units: int = 1) -> None:
+        assert self.run(owner, "bond", units * UNIT) == self.set_keys(owner, KeyNames.of(f"v{owner}")) == ""
+
+    def accuse(self, offence: Offence, accuser: int = 9) -> str:
+        """Order an unsigned accusation."""
+        return self.execute(Accusation(get_account(accuser), offence).item_bytes)[0]
+
+    def close_epochs(self, count: int = 1, epoch_ms: int = EPOCH_MS) -> dict[str, int]:
+        """End `count` epochs, and return the powers by name in the committee that the last one elected."""
+        for _ in range(count):
+            self.execute(step_ms=epoch_ms, is_closing=True)
+        return {each.name: each.power for each in self.engine.committees.get_committee(self.epoch + 1).validators}
+
+    def get_stake(self, owner: int) -> Stake:
+        return read_stake(self.engine.get_system_value, get_account(owner))
+
+    def get_balance(self, owner: int) -> int:
+        return self.engine.get_fee_balance(get_account(owner))

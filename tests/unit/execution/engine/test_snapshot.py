@@ -1,0 +1,128 @@
+"""An engine restored from a snapshot continues identically, and corrupt snapshots are rejected."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.execution.atomicity import decisions
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.codec import decode_untyped, encode
+from sequencer.protocol.errors import StoreError
+from tests.support.core.execution import (
+    ALPHA,
+    BOB,
+    GAMMA,
+    GENESIS,
+    EngineHarness,
+    make_child,
+    make_genesis,
+    make_leg,
+    set_key,
+    transfer,
+)
+
+LEG = make_leg(ALPHA, transfer(BOB, 5))
+
+
+def make_harness(blocks: int = 3) -> EngineHarness:
+    harness = EngineHarness()
+    for number in range(blocks):
+        harness.execute(harness.make_bundle(LEG), harness.make_bundle(make_leg(GAMMA, set_key(f"kv/{number}", b"x"))))
+    return harness
+
+
+def restore(harness: EngineHarness, snapshot: bytes) -> ExecutionEngine:
+    return ExecutionEngine.restore(GENESIS, snapshot, harness.engine.header)
+
+
+def test_R1_restored_engine_takes_the_same_snapshot() -> None:
+    harness = make_harness()
+    snapshot = harness.engine.take_snapshot()
+    restored = restore(harness, snapshot)
+    assert restored.take_snapshot() == snapshot
+    assert (restored.commitment, restored.height) == (harness.engine.commitment, 3)
+
+
+def test_R1_A16_restored_engine_resolves_deps_from_before_the_snapshot() -> None:
+    harness = make_harness()
+    first = harness.make_bundle(LEG)
+    harness.execute(first)
+    other = EngineHarness()
+    other.engine, other.sequences = restore(harness, harness.engine.take_snapshot()), dict(harness.sequences)
+    bundle = harness.make_bundle(LEG, deps=(first.id,))
+    expected = harness.execute(bundle)
+    assert other.execute(bundle) == expected
+    assert expected.results[0].reason == ""
+
+
+def test_restored_engine_proves_state_at_the_snapshot_height() -> None:
+    harness = make_harness()
+    restored = restore(harness, harness.engine.take_snapshot())
+    assert restored.prove_state(3, ALPHA, "kv/a") == harness.engine.prove_state(3, ALPHA, "kv/a")
+
+
+def test_capture_is_unaffected_by_later_blocks() -> None:
+    harness = make_harness()
+    capture, expected = harness.engine.capture_snapshot(), harness.engine.take_snapshot()
+    harness.execute(harness.make_bundle(LEG))
+    assert bytes(capture) == expected != harness.engine.take_snapshot()
+
+
+def test_genesis_snapshot_can_be_restored() -> None:
+    harness = EngineHarness()
+    assert restore(harness, harness.engine.take_snapshot()).commitment == harness.engine.commitment
+
+
+def test_snapshot_during_a_block_covers_the_previous_block() -> None:
+    harness = make_harness()
+    before = harness.engine.take_snapshot()
+    harness.engine.begin(make_child(harness.engine.header), [harness.check(harness.make_bundle(LEG))])
+    harness.engine.step(1)
+    assert harness.engine.take_snapshot() == before
+
+
+def test_R1_snapshot_with_a_flipped_bit_is_rejected() -> None:
+    harness = make_harness(2)
+    snapshot = harness.engine.take_snapshot()
+    for offset in range(0, len(snapshot), 7):
+        corrupt = snapshot[:offset] + bytes([snapshot[offset] ^ 1]) + snapshot[offset + 1 :]
+        with pytest.raises(StoreError, match="height 2"):
+            restore(harness, corrupt)
+
+
+def test_R1_snapshot_of_another_block_or_network_is_rejected() -> None:
+    harness = make_harness()
+    snapshot = harness.engine.take_snapshot()
+    harness.execute()
+    with pytest.raises(StoreError, match="commitment:"):
+        restore(harness, snapshot)
+    with pytest.raises(StoreError, match="commitment:"):
+        ExecutionEngine.restore(make_genesis(name="other"), snapshot, harness.blocks[2].header)
+
+
+@pytest.mark.parametrize("drop", [0, 1])
+def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
+    harness = make_harness()
+    fields = decode_untyped(harness.engine.take_snapshot(), "snapshot")
+    assert isinstance(fields, tuple)
+    head, decided, rest = fields[:2], fields[2], fields[3:]
+    with pytest.raises(StoreError, match="decided:"):
+        restore(harness, encode((*head, decided[:drop] + decided[drop + 1 :], *rest)))
+
+
+def test_R1_truncated_snapshot_is_rejected() -> None:
+    harness = make_harness()
+    with pytest.raises(StoreError, match="height 3: snapshot:"):
+        restore(harness, harness.engine.take_snapshot()[:-1])
+
+
+def test_R1_A16_snapshot_must_hold_exactly_the_unexpired_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
+    snapshots = {}
+    for limit in (2, 5, 4):  # Each block has two outcomes, so these limits retain one, three and two heights.
+        monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", limit)
+        harness = make_harness(5)
+        snapshots[limit] = harness.engine.take_snapshot()
+    assert restore(harness, snapshots[4]).take_snapshot() == snapshots[4]
+    for limit in (2, 5):
+        with pytest.raises(StoreError, match="decided:"):
+            restore(harness, snapshots[limit])

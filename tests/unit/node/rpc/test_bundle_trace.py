@@ -1,0 +1,44 @@
+"""Tests of how a bundle's status is derived from its trace."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.api.results import BundleStatus
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.ordering.mempool.tables import DroppedTx, DropReason
+from sequencer.protocol.items.outcome import ItemResult, Reason, Status
+from tests.support.rpc_backend import make_genesis, make_transfer
+
+ID, OTHER = bytes(32), bytes(31) + b"\x01"
+BUNDLE = make_transfer(make_genesis(), 0).bundle
+
+
+def make_result(status: Status, reason: str = "") -> ItemResult:
+    return ItemResult(0, ID, status, reason, 0)
+
+
+@pytest.mark.parametrize(
+    ("trace", "status"),
+    [
+        (BundleTrace(ID), BundleStatus.UNKNOWN),
+        (BundleTrace(ID, BUNDLE), BundleStatus.PENDING),
+        (BundleTrace(ID, dropped=DroppedTx(DropReason.REPLACED, 3, OTHER)), BundleStatus.REPLACED),
+        (BundleTrace(ID, dropped=DroppedTx(DropReason.EXPIRED, 3, None)), BundleStatus.EXPIRED),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.PENDING)), BundleStatus.PENDING),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.COMMIT)), BundleStatus.COMMITTED),
+        (BundleTrace(ID, BUNDLE, 4, make_result(Status.ABORT, "TIMEOUT:gamma")), BundleStatus.ABORTED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "SEQUENCE_USED")), BundleStatus.REPLACED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "EXPIRED")), BundleStatus.EXPIRED),
+        (BundleTrace(ID, None, 4, make_result(Status.INADMISSIBLE, "SEQUENCE_GAP")), BundleStatus.INADMISSIBLE),
+    ],
+)
+def test_trace_maps_to_the_expected_status(trace: BundleTrace, status: BundleStatus) -> None:
+    assert trace.status is status
+
+
+@pytest.mark.parametrize("reason", [reason.value for reason in Reason])
+@pytest.mark.parametrize("status", Status)
+def test_A8_every_result_maps_to_a_status_and_none_is_partial(status: Status, reason: str) -> None:
+    name = BundleTrace(ID, BUNDLE, 1, make_result(status, reason)).status.value
+    assert name in {"pending", "committed", "aborted", "expired", "replaced", "inadmissible"}

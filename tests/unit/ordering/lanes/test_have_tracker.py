@@ -1,0 +1,169 @@
+"""Leaders propose tips that a quorum has announced, and voters accept a weak quorum (L5, V6, P2)."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.ordering.lanes.have_tracker import HaveTracker
+from sequencer.ordering.lanes.lane import Lane
+from sequencer.protocol.host.peer_messages import HaveEntry
+from sequencer.protocol.primitives import Tip
+from tests.support.core.committee import name_digest, tip
+from tests.support.core.lanes import ROOT_CUT, SIGNERS, LanesHarness, have_entry
+
+CHAIN = SIGNERS.chain(1, 12)
+LIMITS = (4, 4, 4, 4)
+
+
+def node_with_batches(count: int) -> LanesHarness:
+    """Return validator 0 with the first batches of lane 1."""
+    node = LanesHarness()
+    for batch in CHAIN[:count]:
+        node.push(batch)
+    return node
+
+
+def propose(node: LanesHarness, before: Tip = ROOT_CUT[1]) -> Tip:
+    """Return the supported tip of lane 1 above `before`."""
+    parent = (ROOT_CUT[0], before, *ROOT_CUT[2:])
+    tip_of_lane = node.lanes.get_proposable_cut(parent, LIMITS, is_stable=False, now_ms=node.now_ms)[1]
+    assert node.lanes.has_supported_tips_above(parent) == (tip_of_lane != before)
+    return tip_of_lane
+
+
+def test_L5_tip_held_by_a_quorum_is_proposed() -> None:
+    assert propose(node_with_batches(2).have(1, have_entry(CHAIN[1])).have(2, have_entry(CHAIN[1]))) == tip(CHAIN[1])
+
+
+def test_L5_tip_held_by_less_than_a_quorum_is_not_proposed() -> None:
+    assert propose(node_with_batches(2).have(1, have_entry(CHAIN[1]))) == ROOT_CUT[1]
+
+
+def test_L5_two_haves_from_one_peer_count_once() -> None:
+    assert propose(node_with_batches(2).have(1, have_entry(CHAIN[1])).have(1, have_entry(CHAIN[0]))) == ROOT_CUT[1]
+
+
+def test_L5_tip_that_the_leader_lacks_is_not_proposed() -> None:
+    node = node_with_batches(1)
+    for peer in (1, 2, 3):
+        node.have(peer, have_entry(CHAIN[1]))
+    assert propose(node) == ROOT_CUT[1]
+
+
+def test_L5_earlier_haves_count_once_the_batches_arrive() -> None:
+    node = node_with_batches(1).have(1, have_entry(CHAIN[2])).have(2, have_entry(CHAIN[2]))
+    assert propose(node.push(CHAIN[1]).push(CHAIN[2])) == tip(CHAIN[2])
+
+
+def test_L5_quorum_at_different_tips_supports_the_lower_one() -> None:
+    assert propose(node_with_batches(4).have(1, have_entry(CHAIN[3])).have(2, have_entry(CHAIN[1]))) == tip(CHAIN[1])
+
+
+def test_L5_have_for_another_fork_adds_no_support() -> None:
+    fork = HaveEntry(1, 2, name_digest("fork"))
+    assert propose(node_with_batches(2).have(1, fork).have(2, fork)) == ROOT_CUT[1]
+
+
+def test_P2_supported_lane_advances_only_up_to_the_limit() -> None:
+    assert propose(node_with_batches(9).have(1, have_entry(CHAIN[8])).have(2, have_entry(CHAIN[8]))) == tip(CHAIN[3])
+
+
+def test_P2_parent_tip_above_the_local_chain_stays_unchanged() -> None:
+    before = tip(CHAIN[7])
+    assert (
+        propose(node_with_batches(3).have(1, have_entry(CHAIN[2])).have(2, have_entry(CHAIN[2])), before=before)
+        == before
+    )
+
+
+def test_L5_haves_above_the_floor_survive_finalization() -> None:
+    node = node_with_batches(4).have(1, have_entry(CHAIN[3])).have(2, have_entry(CHAIN[1])).finalize(1, tip(CHAIN[1]))
+    assert propose(node, before=tip(CHAIN[1])) == tip(CHAIN[1])
+    assert propose(node.have(3, have_entry(CHAIN[3])), before=tip(CHAIN[1])) == tip(CHAIN[3])
+
+
+def test_L5_floor_above_the_local_chain_leaves_nothing_to_propose() -> None:
+    node = node_with_batches(2).have(1, have_entry(CHAIN[1])).have(2, have_entry(CHAIN[1])).finalize(1, tip(CHAIN[6]))
+    assert propose(node, before=tip(CHAIN[6])) == tip(CHAIN[6])
+
+
+def test_V6_locally_held_chain_is_available() -> None:
+    assert node_with_batches(3).lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+
+
+def test_V6_held_tip_above_a_gap_is_not_available() -> None:
+    node = LanesHarness().fetch(tip(CHAIN[2])).respond(1, CHAIN[2])
+    assert not node.lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+
+
+@pytest.mark.parametrize(("peers", "is_available"), [((1,), False), ((1, 2), True), ((2, 3), True)])
+def test_V6_tip_announced_by_a_weak_quorum_of_peers_is_available(peers: tuple[int, ...], is_available: bool) -> None:
+    node = LanesHarness()
+    for peer in peers:
+        node.have(peer, have_entry(CHAIN[2]))
+    assert node.lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1]) is is_available
+
+
+def test_V6_have_for_a_descendant_does_not_count_without_the_linking_batches() -> None:
+    node = LanesHarness().have(2, have_entry(CHAIN[3])).have(3, have_entry(CHAIN[3]))
+    assert not node.lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+
+
+def test_V6_have_for_another_digest_does_not_count() -> None:
+    fork = HaveEntry(1, 3, name_digest("fork"))
+    node = LanesHarness().have(2, fork).have(3, fork)
+    assert not node.lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+
+
+def test_L5_I11_have_flood_evicts_only_the_senders_own_tips() -> None:
+    node = LanesHarness().have(2, have_entry(CHAIN[2]))
+    node.have(1, have_entry(CHAIN[2]))
+    for position in range(4, 12):
+        node.have(1, HaveEntry(1, position, name_digest(str(position))))
+    assert not node.lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+    assert node.have(3, have_entry(CHAIN[2])).lanes.is_available(1, tip(CHAIN[2]), ROOT_CUT[1])
+
+
+def test_P2_parent_below_the_floor_is_not_advanced_to_a_finalized_position() -> None:
+    """After a restart, a leader may extend a parent that is older than its executed head."""
+    node = node_with_batches(8).finalize(1, tip(CHAIN[5]))
+    for peer in (1, 2):
+        node.have(peer, have_entry(CHAIN[7]))
+    assert propose(node) == ROOT_CUT[1]
+    assert propose(node, before=tip(CHAIN[5])) == tip(CHAIN[7])
+
+
+@pytest.mark.parametrize(("peers", "expected"), [((1,), False), ((1, 1), False), ((1, 2), True)])
+def test_P4_batches_that_the_leader_lacks_count_only_with_a_weak_quorum(peers: tuple[int, ...], expected: bool) -> None:
+    node = LanesHarness()
+    for peer in peers:
+        node.have(peer, have_entry(CHAIN[2]))
+    assert node.lanes.has_weakly_held_batches_above(ROOT_CUT) is expected
+    assert not node.lanes.has_weakly_held_batches_above((ROOT_CUT[0], tip(CHAIN[2]), *ROOT_CUT[2:]))
+
+
+@pytest.mark.parametrize(("peers", "expected"), [((), False), ((2,), True)])
+def test_P4_leader_counts_itself_towards_the_weak_quorum(peers: tuple[int, ...], expected: bool) -> None:
+    node = node_with_batches(1)
+    for peer in peers:
+        node.have(peer, have_entry(CHAIN[0]))
+    assert node.lanes.has_weakly_held_batches_above(ROOT_CUT) is expected
+    assert not node.lanes.has_weakly_held_batches_above((ROOT_CUT[0], tip(CHAIN[0]), *ROOT_CUT[2:]))
+
+
+def test_L5_weakly_held_result_is_cached_until_a_new_have_arrives(monkeypatch: pytest.MonkeyPatch) -> None:
+    node, invented = LanesHarness(), Tip(1, name_digest("made up"))
+    computed: list[int] = []
+    compute = HaveTracker._compute_weakly_held
+
+    def count(tracker: HaveTracker, lane: Lane, position: int, digest: bytes) -> bool:
+        computed.append(position)
+        return compute(tracker, lane, position, digest)
+
+    monkeypatch.setattr(HaveTracker, "_compute_weakly_held", count)
+    for _ in range(5):
+        assert not node.lanes.is_available(1, invented, ROOT_CUT[1])
+    assert len(computed) == 1
+    for peer in (2, 3):
+        node.have(peer, HaveEntry(1, *invented))
+    assert node.lanes.is_available(1, invented, ROOT_CUT[1])

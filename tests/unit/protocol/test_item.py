@@ -1,0 +1,278 @@
+"""Decoding and stateless checks of bundles, executor certificates and message deliveries."""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+
+import pytest
+
+from sequencer.protocol.codec import U64_MAX, convert, decode, encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+)
+from sequencer.protocol.items.bundle import Argument, Bundle, Leg, NonceIs, Operation, OutputReference
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id, get_item_kind
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import Reason, Rejection
+from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
+from tests.support.core.external_rollups import (
+    DELTA,
+    EPSILON,
+    EXECUTOR_SIGNERS,
+    burn,
+    check,
+    check_legs,
+    mint,
+    sign_attestation,
+)
+from tests.support.errors import raises
+
+VERDICT = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
+HEARTBEAT = HeartbeatAttestation(DELTA, 7)
+ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32, b"o" * 32)
+MESSAGE = CrossRollupMessage(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
+DELIVERY = MessageDelivery(MESSAGE, 7, MerklePath(0, 2, (b"p" * 32,)))
+CERTIFICATE = sign_attestation(ROOT)
+OUT, VALUE = OutputReference(0, "out"), OutputReference(1, "value")
+
+
+def get_rejection(checked: CheckedItem) -> tuple[Reason, str]:
+    assert isinstance(checked, Rejection)
+    return checked.reason, checked.path
+
+
+def leg_using(rollup: int, *references: OutputReference) -> Leg:
+    return make_leg(rollup, *(Operation("transfer", ("USD", ALICE, reference)) for reference in references))
+
+
+@pytest.mark.parametrize("attestation", [VERDICT, HEARTBEAT, ROOT])
+@pytest.mark.parametrize("signers", [(0, 1), (1, 2), (0, 1, 2)])
+def test_A9_certificate_from_two_of_three_executors_is_accepted(
+    attestation: Attestation, signers: tuple[int, ...]
+) -> None:
+    certificate = sign_attestation(attestation, signers)
+    checked = check(certificate.item_bytes)
+    assert (checked, get_item_kind(checked)) == (certificate, attestation.KIND)
+
+
+@pytest.mark.parametrize(
+    ("certificate", "reason", "path"),
+    [
+        (sign_attestation(ROOT, (2,)), Reason.BAD_SIGNATURE, "item.body.signers"),
+        (replace(CERTIFICATE, signers=(), signatures=()), Reason.BAD_SIGNATURE, "item.body.signers"),
+        (replace(CERTIFICATE, signers=(0, 3)), Reason.BAD_SIGNATURE, "item.body.signers"),
+        (replace(CERTIFICATE, signers=(0, 1, 2)), Reason.BAD_SIGNATURE, "item.signatures"),
+        (replace(CERTIFICATE, signers=(0, 2)), Reason.BAD_SIGNATURE, "item.signatures[1]"),
+        (replace(CERTIFICATE, signatures=CERTIFICATE.signatures[::-1]), Reason.BAD_SIGNATURE, "item.signatures[0]"),
+        (replace(CERTIFICATE, attestation=replace(ROOT, height=8)), Reason.BAD_SIGNATURE, "item.signatures[0]"),
+        (
+            replace(CERTIFICATE, attestation=replace(ROOT, rollup=ALPHA)),
+            Reason.UNKNOWN_ROLLUP,
+            "item.body.attestation.rollup",
+        ),
+        (
+            replace(CERTIFICATE, attestation=replace(ROOT, rollup=9)),
+            Reason.UNKNOWN_ROLLUP,
+            "item.body.attestation.rollup",
+        ),
+        (replace(CERTIFICATE, attestation=replace(ROOT, rollup=EPSILON)), Reason.BAD_SIGNATURE, "item.body.signers"),
+    ],
+)
+def test_A9_certificate_with_invalid_signers_signatures_or_rollup_is_rejected(
+    certificate: ExecutorCertificate, reason: Reason, path: str
+) -> None:
+    assert get_rejection(check(certificate.item_bytes)) == (reason, path)
+
+
+def test_A9_duplicate_signature_does_not_reach_the_threshold() -> None:
+    twice = encode((4, (ROOT.to_fields(), b"\x01"), (CERTIFICATE.signatures[0],) * 2))
+    assert get_rejection(check(twice)) == (Reason.BAD_SIGNATURE, "item.body.signers")
+
+
+@pytest.mark.parametrize(
+    ("item", "path"),
+    [
+        (encode((4, (ROOT.to_fields(), b"\x03\x00"), CERTIFICATE.signatures)), "item.body.signers"),
+        (encode((3, (ROOT.to_fields(), b"\x03"), CERTIFICATE.signatures)), "item.body.attestation"),
+        (encode((4, (ROOT.to_fields(),), CERTIFICATE.signatures)), "item.body"),
+        (encode((2, b"body", ())), "item.body"),
+        (encode((5, (MESSAGE, 7, (0, 1, ())), (bytes(64),))), "item.signatures"),
+        (MessageDelivery(replace(MESSAGE, amount=0), 7, DELIVERY.path).item_bytes, "item.body.message.amount"),
+        (MessageDelivery(replace(MESSAGE, asset=""), 7, DELIVERY.path).item_bytes, "item.body.message.asset"),
+        (MessageDelivery(replace(MESSAGE, source=DELTA), 7, DELIVERY.path).item_bytes, "item.body.message.destination"),
+    ],
+)
+def test_malformed_item_is_rejected_at_the_invalid_field(item: bytes, path: str) -> None:
+    assert get_rejection(check(item)) == (Reason.MALFORMED, path)
+
+
+@pytest.mark.parametrize(
+    "argument", [0, U64_MAX, "é" * 64, b"", bytes(1_024), OUT], ids=lambda value: type(value).__name__
+)
+def test_operation_argument_round_trips(argument: Argument) -> None:
+    operation = Operation("call", (argument,))
+    assert decode(encode(operation), Operation, "operation") == operation
+
+
+@pytest.mark.parametrize(
+    "argument", [-1, True, 1.0, None, {}, "é" * 65, bytes(1_025), (0,)], ids=lambda value: type(value).__name__
+)
+def test_operation_argument_of_wrong_type_or_size_is_rejected(argument: object) -> None:
+    with raises(DecodeError, "operation.arguments[1]"):
+        convert(("call", (0, argument)), Operation, "operation")
+
+
+@pytest.mark.parametrize(
+    ("sequence", "nonce", "path"),
+    [(U64_MAX, U64_MAX - 1, "bundle.sequence"), (U64_MAX - 1, U64_MAX, "bundle.legs[0].conditions[0].nonce")],
+)
+def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce: int, path: str) -> None:
+    leg = make_leg(ALPHA, conditions=(NonceIs(ALICE, nonce),))
+    with raises(DecodeError, path):
+        convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
+
+
+@pytest.mark.parametrize("kind", [0, 6, 127])
+def test_unknown_item_kind_is_rejected(kind: int) -> None:
+    assert get_rejection(check(encode((kind, (), ())))) == (Reason.UNKNOWN_KIND, "item.kind")
+
+
+def test_A19_delivery_is_accepted_without_a_signature() -> None:
+    checked = check(DELIVERY.item_bytes)
+    assert (checked, get_item_kind(checked)) == (DELIVERY, 5)
+
+
+@pytest.mark.parametrize("name", ["source", "destination"])
+def test_A19_delivery_from_or_to_an_unknown_rollup_is_rejected(name: str) -> None:
+    changed = replace(MESSAGE, source=9) if name == "source" else replace(MESSAGE, destination=9)
+    delivery = MessageDelivery(changed, 7, DELIVERY.path)
+    assert get_rejection(check(delivery.item_bytes)) == (Reason.UNKNOWN_ROLLUP, f"item.body.message.{name}")
+
+
+def test_message_id_covers_every_field() -> None:
+    other = CrossRollupMessage(BETA, EPSILON, "ETH", BOB, BOB, 6, b"c" * 32, 1, 2)
+    changed = [replace(MESSAGE, **{field.name: getattr(other, field.name)}) for field in fields(MESSAGE)]
+    assert len({message.id for message in (MESSAGE, *changed)}) == 1 + len(changed) == 10
+
+
+def test_certificates_with_different_signers_have_different_item_ids() -> None:
+    items = [sign_attestation(ROOT, signers).item_bytes for signers in ((0, 1), (1, 2))]
+    assert len({compute_item_id(item, check(item)) for item in items}) == 2
+
+
+@pytest.mark.parametrize(("decide_within", "is_accepted"), [(0, False), (5, False), (6, True), (256, True)])
+def test_A21_external_bundle_must_allow_the_minimum_timeout(decide_within: int, is_accepted: bool) -> None:
+    """With four validators the minimum is 6 blocks, one for a faulty leader plus five."""
+    checked = check_legs(make_leg(DELTA), make_leg(ALPHA, access=()), decide_within=decide_within)
+    assert isinstance(checked, SignedBundle) == is_accepted
+    assert is_accepted or get_rejection(checked) == (Reason.BAD_DECIDE_WITHIN, "item.body.decide_within")
+
+
+def test_A3_embedded_bundle_with_a_timeout_is_rejected() -> None:
+    assert get_rejection(check_legs(make_leg(ALPHA), decide_within=6))[0] is Reason.BAD_DECIDE_WITHIN
+
+
+@pytest.mark.parametrize(
+    "legs",
+    [
+        (make_leg(ALPHA, burn(5), mint(5)),),
+        (make_leg(ALPHA, burn(5)), make_leg(BETA, mint(2), mint(3))),
+        (make_leg(ALPHA, burn(5), burn(1, "ETH")), make_leg(BETA, mint(1, "ETH"), mint(5))),
+        (make_leg(BETA), make_leg(BETA, burn(OUT)), make_leg(ALPHA, mint(OUT))),
+        (make_leg(BETA), make_leg(BETA, burn(OUT), burn(7)), make_leg(ALPHA, mint(7), mint(OUT))),
+    ],
+)
+def test_A20_bundle_with_balanced_burns_and_mints_is_accepted(legs: tuple[Leg, ...]) -> None:
+    assert isinstance(check_legs(*legs), SignedBundle)
+
+
+@pytest.mark.parametrize(
+    ("legs", "path"),
+    [
+        ((make_leg(ALPHA, mint(5)),), "item.body.legs"),
+        ((make_leg(ALPHA, burn(5)),), "item.body.legs"),
+        ((make_leg(ALPHA, burn(5)), make_leg(BETA, mint(6))), "item.body.legs"),
+        ((make_leg(ALPHA, burn(5)), make_leg(BETA, mint(5, "ETH"))), "item.body.legs"),
+        ((make_leg(BETA), make_leg(BETA, burn(OUT)), make_leg(ALPHA, mint(OUT), mint(OUT))), "item.body.legs"),
+        ((make_leg(BETA), make_leg(BETA), make_leg(ALPHA, burn(OUT), mint(VALUE))), "item.body.legs"),
+        ((make_leg(BETA), make_leg(ALPHA, burn(5)), make_leg(ALPHA, mint(OUT))), "item.body.legs"),
+        ((make_leg(ALPHA, burn(5), Operation("mint", ("USD", 5))),), "item.body.legs[0].operations[1]"),
+        ((make_leg(ALPHA, Operation("burn", (b"USD", 5)), mint(5)),), "item.body.legs[0].operations[0]"),
+        ((make_leg(ALPHA, Operation("burn", ("USD", "5")), mint(5)),), "item.body.legs[0].operations[0]"),
+    ],
+)
+def test_A20_bundle_with_unbalanced_or_malformed_burns_and_mints_is_rejected(legs: tuple[Leg, ...], path: str) -> None:
+    assert get_rejection(check_legs(*legs)) == (Reason.UNBALANCED, path)
+
+
+@pytest.mark.parametrize(
+    "legs",
+    [
+        (
+            leg_using(DELTA),
+            leg_using(ALPHA, OutputReference(0, "a")),
+            leg_using(ALPHA, OutputReference(1, "a")),
+            leg_using(EPSILON, OutputReference(2, "a")),
+        ),
+        (leg_using(DELTA), leg_using(DELTA, OutputReference(0, "a"))),
+        (leg_using(DELTA), leg_using(EPSILON), leg_using(ALPHA, OutputReference(0, "a"), OutputReference(1, "a"))),
+        (
+            leg_using(ALPHA),
+            leg_using(BETA, OutputReference(0, "a")),
+            leg_using(ALPHA, OutputReference(1, "a")),
+            leg_using(DELTA, OutputReference(2, "a")),
+        ),
+    ],
+)
+def test_A15_references_without_a_cycle_through_an_external_rollup_are_accepted(legs: tuple[Leg, ...]) -> None:
+    assert isinstance(check_legs(*(replace(leg, access=()) for leg in legs), decide_within=9), SignedBundle)
+
+
+@pytest.mark.parametrize(
+    "legs",
+    [
+        (leg_using(DELTA), leg_using(EPSILON, OutputReference(0, "a")), leg_using(DELTA, OutputReference(1, "a"))),
+        (
+            leg_using(DELTA),
+            leg_using(EPSILON),
+            leg_using(DELTA, OutputReference(1, "a")),
+            leg_using(EPSILON, OutputReference(0, "a")),
+        ),
+        (leg_using(DELTA), leg_using(ALPHA, OutputReference(0, "a")), leg_using(DELTA, OutputReference(1, "a"))),
+        (leg_using(ALPHA), leg_using(DELTA, OutputReference(0, "a")), leg_using(ALPHA, OutputReference(1, "a"))),
+    ],
+)
+def test_A15_reference_cycle_through_an_external_rollup_is_rejected(legs: tuple[Leg, ...]) -> None:
+    assert get_rejection(check_legs(*legs, decide_within=9)) == (Reason.BAD_REFERENCE, "item.body.legs")
+
+
+def test_A9_certificate_signed_by_another_rollups_executor_is_rejected() -> None:
+    certificate = sign_attestation(HeartbeatAttestation(EPSILON, 7), (0,))
+    assert get_rejection(check(certificate.item_bytes)) == (Reason.BAD_SIGNATURE, "item.signatures[0]")
+    assert EXECUTOR_SIGNERS[3].public_key != EXECUTOR_SIGNERS[0].public_key
+
+
+@pytest.mark.parametrize("attestation", [VERDICT, HEARTBEAT, ROOT])
+def test_A9_certificate_with_any_corrupted_byte_is_rejected(
+    attestation: Attestation,
+) -> None:
+    item = sign_attestation(attestation).item_bytes
+    for offset in range(len(item)):
+        corrupted = item[:offset] + bytes([item[offset] ^ 0x01]) + item[offset + 1 :]
+        assert isinstance(check(corrupted), Rejection), offset
+
+
+def test_A4_corrupted_delivery_never_raises() -> None:
+    """It may pass the stateless checks, because its Merkle path is verified only during execution."""
+    item = DELIVERY.item_bytes
+    for bit in (0x01, 0x80):
+        for offset in range(len(item)):
+            corrupted = item[:offset] + bytes([item[offset] ^ bit]) + item[offset + 1 :]
+            assert isinstance(check(corrupted), MessageDelivery | Rejection), offset

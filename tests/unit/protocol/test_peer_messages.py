@@ -1,0 +1,163 @@
+"""Encoding, channels and size limits of peer messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
+from sequencer.protocol.chain.l1 import BridgeState, L1Vote
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.peer_messages import (
+    FIXED_SIZE_TYPES,
+    MESSAGE_NUMBERS,
+    PROTOCOL_VERSION,
+    Batches,
+    BlockHeaders,
+    Channel,
+    DecryptionShares,
+    EpochChanges,
+    GetBatches,
+    GetBlockHeaders,
+    GetCertificates,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    Have,
+    HaveEntry,
+    Hello,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    SyncRequest,
+    SyncResponse,
+    decode_message,
+    encode_message,
+    get_channel,
+    peek_message_type,
+)
+from sequencer.protocol.items.inbox import SegmentVote
+from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES
+from tests.support.core.committee import SigningCommittee, name_digest, set_tip, tip
+from tests.support.core.snapshots import make_chain, make_manifest
+from tests.support.errors import raises
+
+VALIDATORS = SigningCommittee()
+CHAIN = VALIDATORS.chain(1, 2)
+HEADER = VALIDATORS.child(VALIDATORS.root, cut=set_tip(VALIDATORS.root.cut, 1, tip(CHAIN[1])))
+FINAL = VALIDATORS.certify(VoteKind.FINALIZE, 1, HEADER.digest)
+HAVE = Have((HaveEntry(1, 2, CHAIN[1].digest),), (0, 0, 0, 0))
+CERTIFIED = make_chain(VALIDATORS, HEADER, 1)
+L1_CERTIFICATE = L1Certificate(BridgeState(name_digest("root"), 5, 1, name_digest("inbox")), b"\x01", (bytes(65),))
+CHANGE = EpochChange(
+    CERTIFIED.commitments[0], CERTIFIED.certificate, VALIDATORS.committee.validators[:1], L1_CERTIFICATE
+)
+MESSAGES: list[PeerMessage] = [
+    Hello(
+        PROTOCOL_VERSION,
+        VALIDATORS.chain_id,
+        0,
+        2,
+        1,
+        1,
+        HEADER.digest,
+        (FINAL,),
+        (VALIDATORS.vote(0, VoteKind.NULLIFY, 2),),
+        HAVE,
+    ),
+    HAVE,
+    VALIDATORS.propose(HEADER, FINAL),
+    VALIDATORS.vote(0, VoteKind.NOTARIZE, 1, HEADER.digest),
+    FINAL,
+    GetBlockHeaders(HEADER.digest, 64),
+    BlockHeaders((HEADER, VALIDATORS.root)),
+    VALIDATORS.commitment_vote(0, 5, name_digest("c")),
+    VALIDATORS.commitment_certificate(5, name_digest("c")),
+    CHAIN[0],
+    GetBatches(1, CHAIN[1].digest, 1, 2),
+    Batches(1, (CHAIN[1], CHAIN[0])),
+    SyncRequest(1, 32),
+    SyncResponse(
+        (FinalizedBlock(HEADER, FINAL, tuple(CHAIN)),), VALIDATORS.commitment_certificate(1, name_digest("c"))
+    ),
+    GetSnapshot(7),
+    SnapshotOffer(3, 9, make_manifest(VALIDATORS, bytes(300_000))),
+    GetSnapshotChunk(8, 1),
+    SnapshotChunk(8, 1, b"state"),
+    GetCertificates(3, 40),
+    GetEpochChanges(2),
+    EpochChanges((CHANGE,)),
+    L1Vote(0, bytes(65)),
+    SegmentVote(0, 3, name_digest("inbox"), bytes(64)),
+    DecryptionShares(0, 3, bytes(MAX_BLOCK_SHARE_BYTES)),
+]
+
+
+def name(message: PeerMessage) -> str:
+    return type(message).__name__
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_message_round_trips(message: PeerMessage) -> None:
+    assert decode_message(encode_message(message), get_channel(message)) == message
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_message_on_the_wrong_channel_is_rejected(message: PeerMessage) -> None:
+    other = Channel.DATA if get_channel(message) is Channel.VOTES else Channel.VOTES
+    with raises(DecodeError, "message.number"):
+        decode_message(encode_message(message), other)
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_truncated_message_is_rejected(message: PeerMessage) -> None:
+    data = encode_message(message)
+    for length in range(0, len(data), max(1, len(data) // 25)):
+        with pytest.raises(DecodeError):
+            decode_message(data[:length], get_channel(message))
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_corrupted_message_is_rejected_or_decodes_differently(message: PeerMessage) -> None:
+    data = encode_message(message)
+    for offset in range(0, len(data), max(1, len(data) // 60)):
+        wrong = data[:offset] + bytes([data[offset] ^ 0x55]) + data[offset + 1 :]
+        try:
+            other = decode_message(wrong, get_channel(message))
+        except DecodeError:
+            continue
+        assert other != message
+
+
+@pytest.mark.parametrize("number", [0, 15, 65_535])
+def test_number_unknown_on_the_votes_channel_is_rejected(number: int) -> None:
+    with raises(DecodeError, "message.number"):
+        decode_message(encode((number, ())), Channel.VOTES)
+
+
+def test_message_above_the_channel_limit_is_rejected_before_decoding() -> None:
+    with raises(DecodeError, "message"):
+        decode_message(bytes((1 << 20) + 1), Channel.VOTES)
+
+
+@pytest.mark.parametrize("message", [one for one in MESSAGES if type(one) in FIXED_SIZE_TYPES], ids=name)
+def test_oversized_fixed_size_message_is_rejected_before_decoding(message: PeerMessage) -> None:
+    prefix = encode_message(message)[:2]
+    assert peek_message_type(prefix) is type(message)
+    with raises(DecodeError, "message"):
+        decode_message(prefix + bytes(255), get_channel(message))
+
+
+@pytest.mark.parametrize(("low", "high"), [(0, 1), (3, 2), (1, 17)])
+def test_L6_request_for_an_invalid_batch_range_is_rejected(low: int, high: int) -> None:
+    data = encode_message(GetBatches(1, CHAIN[1].digest, low, high))
+    with raises(DecodeError, "message[11].high"):
+        decode_message(data, Channel.DATA)
+
+
+@pytest.mark.parametrize("message", [GetBlockHeaders(HEADER.digest, 65), SyncRequest(1, 33)], ids=name)
+def test_request_for_too_many_blocks_is_rejected(message: PeerMessage) -> None:
+    with raises(DecodeError, f"message[{MESSAGE_NUMBERS[type(message)]}].count"):
+        decode_message(encode_message(message), get_channel(message))

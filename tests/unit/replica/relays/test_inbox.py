@@ -1,0 +1,153 @@
+"""Replicas bring finalized L1 entries into the log, whatever a minority or the L1 does (B4, B7, B8)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.host import events
+from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, Deposit, Entry, ForcedItem, Segment, SegmentVote
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.relays.inbox_relay import MAX_SEGMENTS
+from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, at, make_genesis, make_payer, make_signer
+from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
+from tests.support.core.replicas import ReplicaCluster, assert_prefixes, is_executed, make_bundle
+
+GENESIS = add_l1(
+    replace(
+        make_genesis(parameters=replace(PARAMETERS, epoch_ms=2_000, idle_ms=100)),
+        rollups=(Rollup(1, "alpha", "transfer", RollupKind.EMBEDDED, ()),),
+    )
+)
+RECIPIENT = make_payer(0)
+
+
+class BridgeCluster(ReplicaCluster):
+    def __init__(self) -> None:
+        super().__init__(GENESIS, ())
+        for index in range(4):
+            self.start_validator(index)
+
+    def start_validator(self, index: int) -> None:
+        recovery = self.disks[index].recover() if index in self.disks else None
+        self.start(index, recovery, keys=(PrivateKeys(make_signer(index), L1_KEYS[index]),))
+
+    def finalize(self, block: Segment, readers: Iterable[int] = range(4)) -> None:
+        for index in readers:
+            self.handle(index, events.L1EntriesFinalized(block))
+
+    @property
+    def balances(self) -> set[object]:
+        key = f"balance/eth/{RECIPIENT.hex()}"
+        return {replica.engine.get_state_value(1, key) or 0 for replica in self.replicas.values()}
+
+    def run_to_balance(self, gwei: int) -> None:
+        self.run(self.now_ms + 30_000, lambda: self.balances == {gwei})
+        assert self.balances == {gwei}
+        assert not [each for index in self.disks for each in self.find(index, out.BanPeer)]
+        assert_prefixes(self)
+
+    def assert_ordering_continues(self) -> None:
+        bundle = make_bundle(GENESIS, 0, payer=1)
+        self.submit(1, bundle)
+        self.run(self.now_ms + 2_500)
+        assert is_executed(self, bundle.id)
+
+
+def make_block(*entries: Entry, after: Segment | None = None) -> Segment:
+    start = (0, ZERO_DIGEST) if after is None else (after.end_index, after.inbox_hash)
+    return Segment(*start, tuple(entry.to_bytes() for entry in entries))
+
+
+def deposit(gwei: int) -> Deposit:
+    return Deposit(L1_SENDER, 1, RECIPIENT, gwei)
+
+
+def test_B4_block_of_several_segments_is_credited_once_although_one_validator_cannot_read_the_l1() -> None:
+    cluster, block = BridgeCluster(), make_block(*[deposit(1)] * 150)
+    cluster.finalize(block, (0, 1, 2))
+    cluster.run_to_balance(150)
+    cluster.finalize(block)
+    cluster.finalize(make_block(deposit(7), after=block), (1, 2, 3))
+    cluster.run_to_balance(157)
+    cluster.run(5_000, lambda: bool(cluster.disks[0].epoch_changes))
+    certificate = cluster.disks[0].epoch_changes[0].l1_certificate
+    assert certificate is not None
+    assert (certificate.bridge.inbox_count, certificate.bridge.inbox_hash) == cluster.replicas[0].inbox.position
+
+
+def test_B4_votes_are_resent_after_a_reconnection_a_restart_and_an_epoch_change() -> None:
+    cluster, first = BridgeCluster(), make_block(deposit(1))
+    cluster.is_dropped = lambda _source, _target, message: isinstance(message, SegmentVote) and message.epoch == 0
+    cluster.finalize(first)
+    cluster.run(1_500)
+    assert cluster.balances == {0}
+    cluster.run_to_balance(1)
+    second = make_block(deposit(2), after=first)
+    cluster.disconnect(*((a, b) for a in range(4) for b in range(a)))
+    cluster.finalize(second, (0, 1, 2))
+    cluster.stop(2)
+    cluster.heal()
+    cluster.start_validator(2)
+    cluster.finalize(second, (2,))
+    cluster.run_to_balance(3)
+    assert cluster.replicas[0].committee.epoch == 1
+
+
+def test_B4_minority_cannot_invent_a_deposit_and_learns_that_its_l1_differs() -> None:
+    cluster = BridgeCluster()
+    cluster.finalize(make_block(deposit(10**9)), (3,))
+    cluster.assert_ordering_continues()
+    assert cluster.balances == {0}
+    cluster.finalize(make_block(deposit(5)), (0, 1, 2))
+    cluster.run_to_balance(5)
+    assert [replica.inbox.halt_reason is not None for replica in cluster.replicas.values()] == [False] * 3 + [True]
+
+
+def test_B4_vote_with_an_invalid_signature_bans_its_sender() -> None:
+    cluster, block = BridgeCluster(), make_block(deposit(5))
+    cluster.finalize(block, (0,))
+    effects = cluster.handle(0, events.MessageReceived(1, SegmentVote(0, 0, block.inbox_hash, bytes(64))))
+    assert [effect.peer for effect in effects if isinstance(effect, out.BanPeer)] == [1]
+
+
+def test_B4_segments_and_votes_stay_bounded() -> None:
+    cluster = BridgeCluster()
+    cluster.finalize(make_block(*[deposit(1)] * (64 * MAX_SEGMENTS + 1)), (0,))
+    for index in range(1_000):
+        cluster.handle(0, events.MessageReceived(1, SegmentVote(0, index, ZERO_DIGEST, bytes(64))))
+    bounds = cluster.replicas[0].get_bounds(at(0))
+    assert (bounds["inbox_segments"][0], bounds["inbox_votes"][0]) == (MAX_SEGMENTS, 2 * MAX_SEGMENTS)
+
+
+def test_B7_changed_finalized_block_stops_the_bridge_but_not_ordering() -> None:
+    cluster, original = BridgeCluster(), make_block(deposit(1))
+    cluster.finalize(original, (0, 1))
+    cluster.handle(0, events.L1FinalityViolated("block 7 changed"))
+    cluster.finalize(make_block(deposit(2), deposit(3)))
+    cluster.assert_ordering_continues()
+    assert cluster.balances == {0}
+    assert cluster.replicas[0].committee.epoch == 1
+    assert [each.inbox.halt_reason is not None for each in cluster.replicas.values()] == [True, True, False, False]
+
+
+def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
+    cluster, signer = BridgeCluster(), TOKEN_SCHEME.make_signer("payer 9")
+    bundle = make_bundle(GENESIS, 0, payer=9).bundle
+    bundle = replace(bundle, valid_from=FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT)
+    signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
+    for index in range(4):
+        cluster.submit(index, signed)
+        cluster.run(cluster.now_ms + 10)
+        (response,) = cluster.find(index, out.RespondToSubmission)
+        assert response.submissions[0].rejection is not None
+    cluster.finalize(make_block(ForcedItem(L1_SENDER, signed.item_bytes), deposit(1)))
+    cluster.run_to_balance(1)
+    cluster.stop(0)
+    cluster.start_validator(0)  # It replays the log without an L1.
+    assert [replica.engine.get_state_value(1, "kv/9/0") for replica in cluster.replicas.values()] == [1] * 4
+    assert cluster.balances == {1}

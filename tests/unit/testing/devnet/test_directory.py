@@ -1,0 +1,233 @@
+"""Creating and resuming a devnet directory, and recreating it after a port conflict."""
+
+from __future__ import annotations
+
+import socket
+import stat
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from sequencer.api.keys import KeyFileError
+from sequencer.cli.main import main
+from sequencer.cli.network import MAX_START_ATTEMPTS, start_with_retries
+from sequencer.node.home.config import DevnetFaultsConfig
+from sequencer.node.home.config_file import ConfigError, override
+from sequencer.node.home.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
+from sequencer.node.home.identity import find_executor_identity, make_network_config
+from sequencer.testing.devnet.directory import RunOptions, create, resume
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.network import DevnetConfig
+
+OPTIONS = RunOptions(0, "os", True, (), ())
+PEER_ID = "12D3KooWGXKVpoxHAXg1sRPyz5u3CaD6YZnWRT5Eg3f6zSyxKrjk"
+CONFIG = DevnetConfig(2, "alpha", 1)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "text"),
+    [
+        (["--full-nodes", "-1"], "--full-nodes"),
+        (["--full-nodes", "1", "--disable-lane", "full0"], "--disable-lane full0"),
+        (["--rollups", "alpha:amm:executors=x"], "executors=N"),
+        (["--misbehave", "val0=false-attestations"], "equivocating_leader"),
+        (["--misbehave", "val0=silent_leader,twins"], "NAME=BEHAVIOUR"),
+        (["--mutant", "missing"], "--mutant: unknown name"),
+        (["--misbehave", "gamma-0=false-attestations"], "--misbehave gamma-0"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
+        (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),
+        (["--rollups", "alpha:wasm"], "'wasm'"),
+        (["--validators", "0"], "--validators"),
+        (["--disable-lane", "val9"], "--disable-lane val9"),
+        (["--retain", "0"], "--retain"),
+        (["--retain-bytes", "5"], "--retain-bytes"),
+    ],
+)
+def test_invalid_option_exits_2_and_is_named(
+    arguments: list[str], text: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["devnet", "--home", str(tmp_path / "net"), *arguments]) == 2
+    assert text in capsys.readouterr().err
+
+
+def test_directory_with_unrelated_files_is_left_unchanged(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "letter.txt").write_text("dear")
+    assert main(["devnet", "--home", str(tmp_path), "--json"]) == 2
+    assert '"error":"directory_not_empty"' in capsys.readouterr().out
+    assert [entry.name for entry in tmp_path.iterdir()] == ["letter.txt"]
+
+
+def run_failing_starts(directory: Path, port: int | None, errors: list[Exception]) -> list[list[Path]]:
+    """Fail one start with each error, then succeed. Return the directory's contents before each start."""
+    contents = []
+
+    def start() -> None:
+        contents.append(list(directory.iterdir()))
+        (directory / "val0").mkdir()
+        (directory / "devnet.json").touch()
+        if errors:
+            raise errors.pop(0)
+
+    start_with_retries(start, directory, port)
+    return contents
+
+
+def test_port_conflict_restarts_a_new_network_in_an_empty_directory(tmp_path: Path) -> None:
+    conflict = ExceptionGroup("nursery", [DevnetError("busy", "port_busy")])
+    assert run_failing_starts(tmp_path, 0, [conflict]) == [[], []]
+
+
+@pytest.mark.parametrize(
+    ("port", "reasons"), [(8600, ["port_busy"]), (0, ["timeout"]), (0, ["port_busy"] * MAX_START_ATTEMPTS)]
+)
+def test_requested_port_other_error_or_last_attempt_is_not_retried(
+    tmp_path: Path, port: int, reasons: list[str]
+) -> None:
+    with pytest.raises(DevnetError):
+        run_failing_starts(tmp_path, port, [DevnetError("failed", reason) for reason in reasons])
+
+
+def test_port_conflict_does_not_erase_a_resumed_network(tmp_path: Path) -> None:
+    (tmp_path / "devnet.json").write_text("{}")
+    with pytest.raises(DevnetError):
+        run_failing_starts(tmp_path, 0, [DevnetError("busy", "port_busy")])
+    assert (tmp_path / "devnet.json").read_text() == "{}"
+
+
+def test_resume_reuses_rpc_ports_and_applies_new_options(tmp_path: Path) -> None:
+    created = create(tmp_path / "net", CONFIG, OPTIONS)
+    resumed = resume(tmp_path / "net", RunOptions(None, "fsync", True, (), ()))
+    assert [home.config.rpc.listen for home in resumed] == [home.config.rpc.listen for home in created]
+    assert [home.config.storage.durability for home in resumed] == ["fsync", "fsync"]
+
+
+def test_resume_keeps_edited_settings(tmp_path: Path) -> None:
+    change_setting(create(tmp_path, CONFIG, OPTIONS)[0].path, "log.level", "debug")
+    resumed = resume(tmp_path, RunOptions(0, None, None, (), ()))[0].config
+    assert (resumed.log.level, resumed.storage.durability) == ("debug", "os")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (["--validators", "4"], "conflicting_option"),
+        (["--rollups", "alpha,beta,gamma"], "conflicting_option"),
+        (["--seed", "0"], "conflicting_option"),
+        (["--retain", "100"], "port_busy"),
+        (["--validators", "2", "--rollups", "alpha:transfer", "--seed", "1"], "port_busy"),
+        ([], "port_busy"),
+    ],
+)
+def test_resume_rejects_only_options_that_conflict_with_the_genesis(
+    arguments: list[str], reason: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A busy port stops the command after it has accepted the options, so that no node starts."""
+    create(tmp_path, CONFIG, OPTIONS)
+    with socket.create_server(("127.0.0.1", 0)) as busy:
+        port = str(busy.getsockname()[1])
+        assert main(["devnet", "--home", str(tmp_path), "--port", port, "--json", *arguments]) == 2
+    assert f'"error":"{reason}"' in capsys.readouterr().out
+
+
+def test_resume_fails_if_a_p2p_port_is_in_use(tmp_path: Path) -> None:
+    created = create(tmp_path / "net", CONFIG, OPTIONS)
+    port = get_p2p_addresses(created[1])["data"].port
+    with socket.create_server(("127.0.0.1", port)), pytest.raises(DevnetError, match=f"val1.*{port}"):
+        resume(tmp_path / "net", OPTIONS)
+
+
+def test_lane_is_disabled_only_on_the_named_validator(tmp_path: Path) -> None:
+    created = create(tmp_path / "net", CONFIG, RunOptions(0, "os", False, ("val1",), (PEER_ID,)))
+    assert [home.config.validator.lane for home in created] == [True, False]
+    assert {home.config.p2p.gossip for home in created} == {False}
+    assert {home.config.p2p.allowed_peer_ids for home in created} == {(PEER_ID,)}
+
+
+def test_full_nodes_share_the_genesis_and_have_no_validator_keys(tmp_path: Path) -> None:
+    created = create(tmp_path / "net", CONFIG, replace(OPTIONS, full_nodes=2))
+    assert [home.config.name for home in created] == ["val0", "val1", "full0", "full1"]
+    full = created[2]
+    assert (full.genesis, full.accounts) == (created[0].genesis, created[0].accounts)
+    assert (full.keys.key_sets, full.keys.votes, full.keys.data) == ((), None, None)
+    assert make_network_config(full).open.address == get_p2p_addresses(full)["open"].multiaddress
+
+
+def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> None:
+    config = replace(CONFIG, rollups="alpha,gamma:key_value:executors=3")
+    options = replace(OPTIONS, full_nodes=1, behaviours=("gamma-1=false-attestations",))
+    created = create(tmp_path / "net", config, options)
+    resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
+    assert [home.config.name for home in created] == ["val0", "val1", "gamma-0", "gamma-1", "gamma-2", "full0"]
+    assert [home.config.executor.rollup for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
+    assert [home.config.executor.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
+    assert [home.config.executor.behaviour for home in resumed[2:5]] == ["", "", ""]
+    assert [override(home.config, {"executor.behaviour": ""}) for home in created] == [home.config for home in resumed]
+    assert [home.keys for home in resumed] == [home.keys for home in created]
+    peer_ids = tuple(compute_peer_ids(home.keys)["open"] for home in created[2:5])
+    assert [home.config.p2p.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 4
+    identities = [find_executor_identity(home) for home in created]
+    assert [(identity.rollup, identity.index) if identity else None for identity in identities] == [
+        None,
+        None,
+        (2, 0),
+        (2, 1),
+        (2, 2),
+        None,
+    ]
+    assert stat.S_IMODE((tmp_path / "net" / "gamma-0" / "keys" / "executor.pem").stat().st_mode) == 0o600
+
+
+def test_mismatched_missing_or_unused_executor_key_is_rejected(tmp_path: Path) -> None:
+    config = replace(CONFIG, rollups="alpha:executors=1,gamma:key_value:executors=1")
+    alpha_home, gamma_home = create(tmp_path / "net", config, OPTIONS)[2:]
+    with pytest.raises(KeyFileError, match=r"executor\.pem.*'gamma'"):
+        find_executor_identity(replace(gamma_home, keys=alpha_home.keys))
+    with pytest.raises(ConfigError, match=r"executor\.rollup"):
+        change_setting(gamma_home.path, "executor.rollup", "")
+    (gamma_home.path / "keys" / "executor.pem").unlink()
+    with pytest.raises(ConfigError, match="executor:"):
+        read_home(gamma_home.path)
+
+
+def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
+    options = replace(OPTIONS, behaviours=("gamma-0=false-attestations",))
+    home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
+    (home.path / "accounts.json").unlink()
+    with pytest.raises(ConfigError, match="behaviour:"):
+        read_home(home.path)
+
+
+def test_byzantine_validators_know_each_other_until_the_devnet_resumes(tmp_path: Path) -> None:
+    entries = ("val0=silent_leader,false_have", "val1=echoing_voter", "val0=flooding_peer")
+    first, second = create(tmp_path / "net", CONFIG, replace(OPTIONS, behaviours=entries))
+    assert first.config.devnet.behaviours == ("silent_leader", "false_have", "flooding_peer")
+    assert (first.config.devnet.accomplices, second.config.devnet.accomplices) == (("val1",), ("val0",))
+    assert {home.config.devnet for home in resume(tmp_path / "net", OPTIONS)} == {DevnetFaultsConfig()}
+
+
+def test_byzantine_validator_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
+    home = create(tmp_path / "net", CONFIG, replace(OPTIONS, behaviours=("val0=silent_leader",)))[0]
+    (home.path / "accounts.json").unlink()
+    with pytest.raises(ConfigError, match="behaviours: this setting is for devnets only"):
+        read_home(home.path)
+
+
+def test_mutant_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
+    home = create(tmp_path / "net", CONFIG, replace(OPTIONS, mutant="no_refund"))[0]
+    assert home.config.devnet.mutant == "no_refund"
+    (home.path / "accounts.json").unlink()
+    with pytest.raises(ConfigError, match="mutant: this setting is for devnets only"):
+        read_home(home.path)
+
+
+def test_resume_adds_full_nodes_but_never_removes_them(tmp_path: Path) -> None:
+    created = create(tmp_path / "net", CONFIG, replace(OPTIONS, full_nodes=1))
+    resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
+    assert [home.config for home in resumed] == [home.config for home in created]
+    more = resume(tmp_path / "net", RunOptions(0, "os", True, (), (), full_nodes=3))
+    assert [home.config.name for home in more] == ["val0", "val1", "full0", "full1", "full2"]
+    assert more[2].keys == created[2].keys
+    assert len({get_p2p_addresses(home)["open"] for home in more}) == 5
+    assert len({home.config.rpc.listen for home in more}) == 5

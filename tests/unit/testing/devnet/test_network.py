@@ -1,0 +1,150 @@
+"""Generating a network's genesis, keys and node homes from its configuration."""
+
+from __future__ import annotations
+
+import stat
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from p2p.addresses import compute_peer_id
+from sequencer.node.home.home import compute_peer_ids, read_home
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.configs import write_homes
+from sequencer.testing.devnet.genesis import accounts
+from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.vm.builtin.amm import make_reserve_key
+from sequencer.vm.builtin.transfer import make_balance_key
+
+CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
+
+
+def test_same_seed_gives_the_same_chain_id() -> None:
+    assert generate_network(CONFIG).genesis.chain_id == generate_network(CONFIG).genesis.chain_id
+
+
+@pytest.mark.parametrize("other", [replace(CONFIG, seed=43), replace(CONFIG, seed=None), replace(CONFIG, validators=5)])
+def test_different_seed_or_parameters_change_the_chain_id(other: DevnetConfig) -> None:
+    assert generate_network(other).genesis.chain_id != generate_network(CONFIG).genesis.chain_id
+
+
+def test_genesis_funds_every_account_and_pool() -> None:
+    spec = generate_network(CONFIG)
+    genesis = Genesis.from_bytes(spec.genesis.to_bytes())
+    alpha, beta, gamma = (dict(rollup.state) for rollup in genesis.rollups[:3])
+    fee_balances = dict(genesis.fee_balances)
+    for account in spec.accounts:
+        assert fee_balances[account.address] > 0
+        for asset in accounts.ASSETS:
+            assert alpha[make_balance_key(asset, account.address)] == beta[make_balance_key(asset, account.address)]
+    assert all(beta[make_reserve_key(*pair)] == accounts.POOL_RESERVE for pair in accounts.POOLS)
+    assert gamma == {}
+
+
+def test_network_has_user_and_load_accounts() -> None:
+    names = [account.name for account in generate_network(CONFIG).accounts]
+    assert names[:4] == ["alice", "bob", "carol", "dave"]
+    assert sum(name.startswith("load") for name in names) >= 8
+
+
+def test_home_keys_match_the_genesis(tmp_path: Path) -> None:
+    spec = generate_network(CONFIG)
+    write_homes(spec, tmp_path)
+    for validator in spec.genesis.validators:
+        home = read_home(tmp_path / validator.name)
+        (keys,) = home.keys.key_sets
+        assert (keys.l1_address, keys.encryption_key) == (validator.l1_address, validator.encryption_key)
+        assert Ed25519Signer(keys.consensus).public_key == validator.public_key
+        hosts = {"votes": validator.votes, "data": validator.data, "open": validator.open}
+        assert compute_peer_ids(home.keys) == hosts
+        assert compute_peer_id(keys.consensus) not in hosts.values()
+        assert (home.genesis, home.accounts) == (spec.genesis, spec.accounts)
+
+
+def test_keys_are_readable_by_their_owner_only(tmp_path: Path) -> None:
+    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
+    files = [*(tmp_path / "val0" / "keys").iterdir(), tmp_path / "val0" / "accounts.json"]
+    assert {stat.S_IMODE(file.stat().st_mode) for file in files} == {0o600}
+
+
+def test_existing_home_is_not_overwritten(tmp_path: Path) -> None:
+    spec = generate_network(replace(CONFIG, validators=1))
+    write_homes(spec, tmp_path)
+    with pytest.raises(LocalError, match="already"):
+        write_homes(spec, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("corrupt", "text"),
+    [
+        (lambda home: (home / "config.toml").unlink(), "config.toml"),
+        (lambda home: (home / "genesis.bin").unlink(), "genesis.bin"),
+        (lambda home: (home / "genesis.bin").write_bytes(b"\x90"), "genesis.bin.*genesis"),
+        (lambda home: (home / "keys" / "p2p-open.pem").unlink(), "p2p-open.pem"),
+        (lambda home: (home / "keys" / "consensus.pem").write_text("xyz"), "consensus.pem"),
+        (lambda home: (home / "accounts.json").write_text("[1]"), "accounts.json"),
+    ],
+)
+def test_corrupted_home_is_rejected_with_the_file_or_field_named(tmp_path: Path, corrupt: object, text: str) -> None:
+    write_homes(generate_network(replace(CONFIG, validators=1)), tmp_path)
+    assert callable(corrupt)
+    corrupt(tmp_path / "val0")
+    with pytest.raises(LocalError, match=text):
+        read_home(tmp_path / "val0")
+
+
+def test_rollups_are_parsed_with_default_vms_and_executor_counts() -> None:
+    assert parse_rollups("alpha,beta:executors=1,shop:amm,x:amm:executors=16") == (
+        RollupConfig("alpha", "transfer"),
+        RollupConfig("beta", "amm", 1),
+        RollupConfig("shop", "amm"),
+        RollupConfig("x", "amm", 16),
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("Alpha", "a-z0-9"),
+        ("", "a-z0-9"),
+        ("a,a", "duplicate"),
+        ("a:amm:x", ":VM"),
+        ("a:executors=3:amm", ":VM"),
+        ("a:amm:executors", "1..16"),
+        ("a:amm:executors=0", "1..16"),
+        ("a:amm:executors=17", "1..16"),
+        ("a:executors=16,b:executors=16,c:executors=1", "32 executors"),
+    ],
+)
+def test_invalid_rollup_list_is_rejected(text: str, reason: str) -> None:
+    with pytest.raises(LocalError, match=reason):
+        parse_rollups(text)
+
+
+def test_genesis_lists_the_executors_of_an_external_rollup() -> None:
+    spec = generate_network(replace(CONFIG, rollups="alpha,gamma:key_value:executors=3"))
+    alpha, gamma = Genesis.from_bytes(spec.genesis.to_bytes()).rollups
+    assert (alpha.kind, alpha.executors) == (RollupKind.EMBEDDED, ())
+    assert (gamma.kind, gamma.executor_threshold) == (RollupKind.EXTERNAL, 2)
+    assert [executor.name for executor in gamma.executors] == ["gamma-0", "gamma-1", "gamma-2"]
+    assert gamma.executors == tuple(executor.genesis_entry for executor in spec.executors)
+
+
+def test_rollup_name_too_long_for_executor_names_is_rejected() -> None:
+    with pytest.raises(LocalError, match=r"--rollups.*a-0"):
+        generate_network(replace(CONFIG, rollups="a" * 31 + ":transfer:executors=3"))
+
+
+def test_unknown_vm_is_rejected() -> None:
+    with pytest.raises(LocalError, match="'wasm'"):
+        generate_network(replace(CONFIG, rollups="a:wasm"))
+
+
+@pytest.mark.parametrize("count", [0, 33])
+def test_out_of_range_validator_count_is_rejected(count: int) -> None:
+    with pytest.raises(LocalError, match="--validators"):
+        generate_network(replace(CONFIG, validators=count))

@@ -1,0 +1,138 @@
+"""The ready file that describes a running devnet, and the CLI features that read it."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sequencer.cli.reporters import TextReporter, suggest_commands
+from sequencer.cli.workloads import find_executors
+from sequencer.testing.devnet import ready
+
+READY: dict[str, Any] = {
+    "rpc": "http://127.0.0.1:8600",
+    "dashboard": "http://127.0.0.1:8700/dashboard",
+    "chain_id": "0x" + "ab" * 32,
+    "genesis": "/x/genesis.bin",
+    "rollups": [
+        {"name": "alpha", "vm": "transfer", "kind": "embedded"},
+        {"name": "gamma", "vm": "key_value", "kind": "external"},
+    ],
+    "validators": [
+        {
+            "name": f"val{index}",
+            "peer_ids": {"votes": f"12D3KooWvotes{index}xyz"},
+            "p2p": {"open": "/ip4/127.0.0.1/tcp/21000"},
+            "rpc": f"http://127.0.0.1:{8600 + index}",
+            "pid": 100 + index,
+            "home": f"/x/val{index}",
+        }
+        for index in range(10)
+    ],
+    "executors": [
+        {
+            "name": "gamma-0",
+            "peer_ids": {"open": "12D3KooWgamma"},
+            "p2p": {"open": "/ip4/127.0.0.1/tcp/22001"},
+            "rpc": "http://127.0.0.1:8611",
+            "pid": 300,
+            "home": "/x/gamma-0",
+            "rollup": "gamma",
+        }
+    ],
+    "full_nodes": [
+        {
+            "name": "full0",
+            "peer_ids": {"open": "12D3KooWfull"},
+            "p2p": {"open": "/ip4/127.0.0.1/tcp/22000"},
+            "rpc": "http://127.0.0.1:8610",
+            "pid": 200,
+            "home": "/x/full0",
+        }
+    ],
+    "accounts": [{"name": "alice", "address": "0x" + "cd" * 32, "key_file": "/x/accounts/alice.pem"}],
+}
+
+
+@pytest.fixture(autouse=True)
+def _isolated_runtime_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
+
+
+def test_writing_the_ready_file_leaves_no_temporary_file(tmp_path: Path) -> None:
+    path = tmp_path / "out" / "ready.json"
+    path.parent.mkdir()
+    ready.write_ready(path, READY)
+    assert json.loads(path.read_text()) == READY
+    assert list(path.parent.iterdir()) == [path]
+
+
+def test_devnet_is_discoverable_until_unpublished() -> None:
+    ready.publish(READY)
+    assert ready.read_published() == READY
+    ready.unpublish(READY)
+    assert ready.read_published() is None
+
+
+def test_older_devnet_does_not_unpublish_a_newer_one() -> None:
+    ready.publish({**READY, "rpc": "http://127.0.0.1:9999"})
+    ready.unpublish(READY)
+    assert ready.read_published() is not None
+
+
+def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:
+    assert find_executors(READY, READY["rpc"]) == {"gamma": "http://127.0.0.1:8611"}
+    assert find_executors(READY, "http://127.0.0.1:3") == {}
+    assert find_executors({}, READY["rpc"]) == {}
+
+
+def test_banner_describes_the_network_and_abridges_the_validator_list(capsys: pytest.CaptureFixture[str]) -> None:
+    TextReporter("seed 42").on_ready(READY, 1.94)
+    banner = capsys.readouterr().out
+    for text in (
+        "http://127.0.0.1:8600",
+        "http://127.0.0.1:8700/dashboard",
+        "ready in 1.9 s",
+        "seed 42",
+        "alpha  transfer",
+        "gamma  key_value VM, external",
+        "Executors\n  gamma-0",
+        "pid 300",
+        "pid 107",
+        "Full nodes\n  full0",
+        "pid 200",
+        "2 more",
+        "alice",
+    ):
+        assert text in banner
+    assert "pid 108" not in banner
+
+
+def list_suggestions(*rollups: tuple[str, str, str]) -> str:
+    named = [dict(zip(("name", "vm", "kind"), rollup, strict=True)) for rollup in rollups]
+    executors = READY["executors"] if any(rollup[2] == "external" for rollup in rollups) else []
+    return "\n".join(command for command, _ in suggest_commands({**READY, "rollups": named, "executors": executors}))
+
+
+def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
+    alpha, beta = ("alpha", "transfer", "embedded"), ("beta", "amm", "embedded")
+    embedded = list_suggestions(alpha, beta)
+    external = list_suggestions(alpha, beta, ("delta", "transfer", "external"))
+    neither = list_suggestions(alpha, ("gamma", "key_value", "external"))
+    assert ["example swap" in text for text in (embedded, external, neither)] == [True, True, False]
+    assert ["example external_swap" in text for text in (embedded, external, neither)] == [False, True, False]
+    evm = [(name, "evm", "embedded") for name in ("evm-a", "evm-b")]
+    assert ["example arbitrage" in list_suggestions(*evm[:count]) for count in (1, 2)] == [False, True]
+    assert ["bundle trace" in text for text in (embedded, external, neither)] == [False, True, True]
+    assert ["kill -STOP 300" in text for text in (embedded, external, neither)] == [False, True, True]
+
+
+def test_banner_shows_the_endpoint_and_first_key_of_an_evm_rollup(capsys: pytest.CaptureFixture[str]) -> None:
+    rollup = {"name": "evm-a", "vm": "evm", "kind": "embedded", "chain_id": 901, "eth_rpc": "http://node/evm/evm-a"}
+    TextReporter("seed 42").on_ready({**READY, "rollups": [rollup]}, 1)
+    banner = capsys.readouterr().out
+    assert "chain id 901, http://node/evm/evm-a" in banner
+    assert "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80" in banner

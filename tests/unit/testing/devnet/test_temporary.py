@@ -1,0 +1,52 @@
+"""Cleanup of temporary devnet directories, including those left by killed processes."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from sequencer.testing.devnet.temporary import remove_abandoned, temporary_directory
+
+
+def find_dead_pid() -> int:
+    """Return the id of a process that has ended."""
+    with subprocess.Popen([sys.executable, "-c", ""]) as ended:
+        ended.wait(30)
+    return ended.pid
+
+
+def test_directory_starts_empty_and_is_removed_on_exit(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with temporary_directory() as directory:
+        assert list(directory.iterdir()) == []
+        (directory / "genesis.bin").write_bytes(b"x")
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_directory_of_a_dead_process_is_removed(tmp_path: Path) -> None:
+    abandoned = tmp_path / f"sequencer-devnet-{find_dead_pid()}-abcd_123"
+    (abandoned / "val0").mkdir(parents=True)
+    remove_abandoned(tmp_path)
+    assert not abandoned.exists()
+
+
+def test_locked_live_unrelated_and_symlinked_directories_are_preserved(tmp_path: Path) -> None:
+    dead = find_dead_pid()
+    locked, living = f"sequencer-devnet-{dead}-locked12", f"sequencer-devnet-{os.getpid()}-living12"
+    other, linked = "sequencer-devnet-abcd_123", f"sequencer-devnet-{dead}-linked12"
+    for name in (locked, living, other, "target"):
+        (tmp_path / name).mkdir()
+    (tmp_path / linked).symlink_to(tmp_path / "target")
+    descriptor = os.open(tmp_path / locked, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        remove_abandoned(tmp_path)
+    finally:
+        os.close(descriptor)
+    assert {path.name for path in tmp_path.iterdir()} == {locked, living, other, linked, "target"}

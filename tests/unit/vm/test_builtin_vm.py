@@ -1,0 +1,263 @@
+"""The writes, outputs and revert codes of the built-in operations."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.vm.builtin.amm import compute_amount_out
+from sequencer.vm.builtin.context import LegContext, LegOrigin, Revert, Value
+from sequencer.vm.registry import BUILTIN_VMS
+from tests.support.core.execution import ALICE, ALPHA, BOB
+
+USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
+U64 = 2**64 - 1
+
+
+def make_context(*entries: tuple[str, StateValue]) -> LegContext:
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, bytes(32), 0, ()))
+
+
+def run(vm: str, operation: str, context: LegContext, *arguments: Value) -> None:
+    BUILTIN_VMS[vm].operations[operation](context, arguments)
+
+
+def get_code(vm: str, operation: str, context: LegContext, *arguments: Value) -> str:
+    with pytest.raises(Revert) as caught:
+        run(vm, operation, context, *arguments)
+    return caught.value.code
+
+
+def test_every_executing_vm_has_the_key_value_operations() -> None:
+    assert all({"set", "delete", "add"} <= set(vm.operations) for vm in BUILTIN_VMS.values() if vm.operations)
+
+
+def test_transfer_moves_and_exports_the_amount() -> None:
+    context = make_context((USD_ALICE, 10), (USD_BOB, 1))
+    run("transfer", "transfer", context, "USD", BOB, 7)
+    assert dict(context.journal.writes) == {USD_ALICE: 3, USD_BOB: 8}
+    assert context.outputs == {"amount": 7}
+
+
+def test_transfer_to_self_preserves_the_balance() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "transfer", context, "USD", ALICE, 10)
+    assert context.get(USD_ALICE) == 10
+
+
+def test_transfer_of_the_whole_balance_deletes_the_key() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "transfer", context, "USD", BOB, 10)
+    assert dict(context.journal.writes) == {USD_ALICE: None, USD_BOB: 10}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        (("USD", BOB, 11), "INSUFFICIENT"),
+        (("ETH", BOB, 1), "INSUFFICIENT"),
+        (("USD", BOB, 0), "BAD_ARGUMENT"),
+        (("USD", BOB, "1"), "BAD_ARGUMENT"),
+        (("USD", BOB), "BAD_ARGUMENT"),
+        (("USD", BOB, 1, 1), "BAD_ARGUMENT"),
+        (("USD", BOB[:31], 1), "BAD_ARGUMENT"),
+        (("USD", BOB.hex(), 1), "BAD_ARGUMENT"),
+        (("US/D", BOB, 1), "BAD_ARGUMENT"),
+        (("", BOB, 1), "BAD_ARGUMENT"),
+        ((b"USD", BOB, 1), "BAD_ARGUMENT"),
+        ((7, BOB, 1), "BAD_ARGUMENT"),
+    ],
+)
+def test_invalid_transfer_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
+    assert get_code("transfer", "transfer", make_context((USD_ALICE, 10)), *arguments) == code
+
+
+def test_credit_above_u64_reverts() -> None:
+    context = make_context((USD_ALICE, 10), (USD_BOB, U64))
+    assert get_code("transfer", "transfer", context, "USD", BOB, 1) == "OVERFLOW"
+
+
+def test_balance_that_holds_bytes_reverts() -> None:
+    assert get_code("transfer", "transfer", make_context((USD_ALICE, b"x")), "USD", BOB, 1) == "NOT_AN_AMOUNT"
+
+
+def test_burn_debits_the_signer_and_mint_credits_the_recipient() -> None:
+    context = make_context((USD_ALICE, 10))
+    run("transfer", "burn", context, "USD", 7)
+    run("amm", "mint", context, "USD", BOB, 7)
+    assert dict(context.journal.writes) == {USD_ALICE: 3, USD_BOB: 7}
+    assert context.outputs == {"amount": 7}
+
+
+@pytest.mark.parametrize(
+    ("operation", "arguments", "code"),
+    [
+        ("burn", ("USD", 11), "INSUFFICIENT"),
+        ("burn", ("USD", 0), "BAD_ARGUMENT"),
+        ("burn", ("USD", BOB, 1), "BAD_ARGUMENT"),
+        ("mint", ("USD", BOB, 0), "BAD_ARGUMENT"),
+        ("mint", ("USD", BOB[1:], 1), "BAD_ARGUMENT"),
+        ("mint", ("US-D", BOB, 1), "BAD_ARGUMENT"),
+        ("mint", ("USD", 1), "BAD_ARGUMENT"),
+        ("mint", ("ETH", BOB, 1), "OVERFLOW"),
+        ("read_balance", ("USD",), "BAD_ARGUMENT"),
+        ("read_balance", ("USD", "alice"), "BAD_ARGUMENT"),
+    ],
+)
+def test_invalid_burn_mint_or_read_reverts_with_its_code(
+    operation: str, arguments: tuple[Value, ...], code: str
+) -> None:
+    context = make_context((USD_ALICE, 10), (f"balance/ETH/{BOB.hex()}", U64))
+    assert get_code("transfer", operation, context, *arguments) == code
+    assert dict(context.journal.writes) == {}
+
+
+def test_reads_export_zero_for_absent_keys_and_write_nothing() -> None:
+    context = make_context((USD_BOB, 10), ("pool/ETH-USD/ETH", 5))
+    found = []
+    for address in (BOB, ALICE):
+        run("transfer", "read_balance", context, "USD", address)
+        found.append(context.outputs["balance"])
+    for key in ("pool/ETH-USD/ETH", "kv/absent"):
+        run("key_value", "read", context, key)
+        found.append(context.outputs["value"])
+    assert found == [10, 0, 5, 0]
+    assert dict(context.journal.writes) == {}
+
+
+@pytest.mark.parametrize(
+    ("operation", "arguments"),
+    [
+        ("require_at_least", (10, 4, 6)),
+        ("require_at_least", (0, 0)),
+        ("require_at_most", (10, 4, 6)),
+        ("require_at_most", (U64, *[1] * 7)),
+        ("require_equal", (7, 7)),
+    ],
+)
+def test_satisfied_requirement_writes_and_exports_nothing(operation: str, arguments: tuple[Value, ...]) -> None:
+    context = make_context()
+    run("key_value", operation, context, *arguments)
+    assert (dict(context.journal.writes), context.outputs) == ({}, {})
+
+
+@pytest.mark.parametrize(
+    ("operation", "arguments", "expected"),
+    [
+        ("require_at_least", (10, 4, 5), ("BELOW_MINIMUM", "a sum of at least 10", "9")),
+        ("require_at_most", (10, 4, 7), ("ABOVE_MAXIMUM", "a sum of at most 10", "11")),
+        ("require_at_most", (U64, U64, 1), ("ABOVE_MAXIMUM", f"a sum of at most {U64}", str(U64 + 1))),
+        ("require_equal", (7, 8), ("VALUES_DIFFER", "7", "8")),
+        ("require_at_least", (10,), ("BAD_ARGUMENT", "a bound and at least one value", "1 arguments")),
+        ("require_at_most", (10, b"4"), ("BAD_ARGUMENT", "argument 1 is int", "bytes")),
+        ("require_equal", (7, 7, 7), ("BAD_ARGUMENT", "2 arguments", "3")),
+        ("read", ("kv/bytes",), ("NOT_AN_AMOUNT", "kv/bytes holds an amount", "bytes")),
+        ("read", (1,), ("BAD_ARGUMENT", "argument 0 is str", "int")),
+    ],
+)
+def test_failed_requirement_reports_expected_and_actual_values(
+    operation: str, arguments: tuple[Value, ...], expected: tuple[str, str, str]
+) -> None:
+    with pytest.raises(Revert) as caught:
+        run("transfer", operation, make_context(("kv/bytes", b"x")), *arguments)
+    assert (caught.value.code, caught.value.expected, caught.value.actual) == expected
+
+
+def test_read_of_an_invalid_key_reverts() -> None:
+    assert get_code("amm", "read", make_context(), "kv/ö") == "BAD_KEY"
+
+
+def make_pool(balance: int = 10_000) -> LegContext:
+    pool: tuple[tuple[str, StateValue], ...] = (("pool/ETH-USD/ETH", 1_000), ("pool/ETH-USD/USD", 4_000_000))
+    return make_context((USD_ALICE, balance), *pool)
+
+
+def test_swap_output_follows_the_constant_product_formula() -> None:
+    """The fee is 30, so the output is 1,000 * 9,970 // 4,009,970 = 2."""
+    context = make_pool()
+    run("amm", "swap", context, "USD", "ETH", 10_000, 2)
+    assert context.outputs == {"out": 2}
+    assert (context.get("pool/ETH-USD/USD"), context.get("pool/ETH-USD/ETH")) == (4_010_000, 998)
+    assert (context.get(USD_ALICE), context.get(f"balance/ETH/{ALICE.hex()}")) == (None, 2)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        (("USD", "ETH", 10_000, 3), "SLIPPAGE"),
+        (("USD", "ETH", 1, 0), "SLIPPAGE"),
+        (("USD", "ETH", 10_001, 0), "INSUFFICIENT"),
+        (("USD", "DOT", 1, 0), "NO_POOL"),
+        (("USD", "USD", 1, 0), "BAD_ARGUMENT"),
+        (("USD", "ETH", 0, 0), "BAD_ARGUMENT"),
+        (("USD", "ETH", 1, b"0"), "BAD_ARGUMENT"),
+        (("USD", "ETH", 1), "BAD_ARGUMENT"),
+        ((1, "ETH", 1, 0), "BAD_ARGUMENT"),
+    ],
+)
+def test_invalid_swap_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
+    assert get_code("amm", "swap", make_pool(), *arguments) == code
+
+
+@pytest.mark.parametrize("amount_in", [1, 333, 334, 10**6, U64])
+@pytest.mark.parametrize("reserves", [(1, 1), (1, U64), (U64, 1), (U64, U64), (10**6, 3 * 10**9)])
+def test_swap_never_lowers_the_product_of_the_reserves(reserves: tuple[int, int], amount_in: int) -> None:
+    reserve_in, reserve_out = reserves
+    out = compute_amount_out(reserve_in, reserve_out, amount_in)
+    assert 0 <= out < reserve_out
+    assert (reserve_in + amount_in) * (reserve_out - out) >= reserve_in * reserve_out
+
+
+def test_add_liquidity_creates_a_pool() -> None:
+    eth = f"balance/ETH/{ALICE.hex()}"
+    context = make_context((USD_ALICE, 5), (eth, 5))
+    run("amm", "add_liquidity", context, "USD", "ETH", 5, 2)
+    assert dict(context.journal.writes) == {
+        USD_ALICE: None,
+        "pool/ETH-USD/USD": 5,
+        eth: 3,
+        "pool/ETH-USD/ETH": 2,
+    }
+
+
+def test_set_delete_and_add_update_kv_keys() -> None:
+    context = make_context(("kv/gone", 1), ("kv/zero", 1))
+    run("key_value", "set", context, "kv/text", b"hello")
+    run("key_value", "set", context, "kv/zero", 0)
+    run("key_value", "delete", context, "kv/gone")
+    run("key_value", "delete", context, "kv/never")
+    run("key_value", "add", context, "kv/count", 2)
+    run("key_value", "add", context, "kv/count", 3)
+    assert context.outputs == {"value": 5}
+    assert [context.get(f"kv/{name}") for name in ("text", "zero", "gone", "never", "count")] == [
+        b"hello",
+        *[None] * 3,
+        5,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("operation", "arguments", "code"),
+    [
+        ("set", ("color", 1), "BAD_KEY"),
+        ("set", ("kv/", 1), "BAD_KEY"),
+        ("set", ("kv/" + "x" * 126, 1), "BAD_KEY"),
+        ("set", ("kv/ö", 1), "BAD_KEY"),
+        ("set", (USD_ALICE, 1), "BAD_KEY"),
+        ("set", (b"kv/a", 1), "BAD_ARGUMENT"),
+        ("set", ("kv/a", "text"), "BAD_ARGUMENT"),
+        ("set", ("kv/a",), "BAD_ARGUMENT"),
+        ("delete", (), "BAD_ARGUMENT"),
+        ("add", ("kv/a", b"1"), "BAD_ARGUMENT"),
+        ("add", ("kv/bytes", 1), "NOT_AN_AMOUNT"),
+        ("add", ("kv/full", 1), "OVERFLOW"),
+    ],
+)
+def test_invalid_key_value_operation_reverts_with_its_code(
+    operation: str, arguments: tuple[Value, ...], code: str
+) -> None:
+    context = make_context(("kv/bytes", b"x"), ("kv/full", U64))
+    assert get_code("key_value", operation, context, *arguments) == code
+    assert dict(context.journal.writes) == {}
