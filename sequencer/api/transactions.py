@@ -48,7 +48,7 @@ from sequencer.protocol.items.bundle import (
 )
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import MAX_LEGS
-from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, SYSTEM_NAME, SYSTEM_NAMESPACE, RollupId, StateValue
 
 Channel: TypeAlias = Annotated[int, Meta(ge=0, le=bundles.MAX_CHANNEL)]
 
@@ -262,7 +262,7 @@ def _to_condition(condition: ConditionObject, path: str) -> Condition:
 def _to_state_value(value: str, path: str) -> StateValue:
     if value == "0":
         raise DecodeError(path, "must not be 0; use null for an absent key")
-    return read_hex(value, path, bundles.MAX_VALUE_BYTES, 1) if value.startswith("0x") else read_amount(value, path)
+    return read_hex(value, path, MAX_VALUE_BYTES, 1) if value.startswith("0x") else read_amount(value, path)
 
 
 def _to_operation(operation: OperationObject, path: str) -> Operation:
@@ -273,7 +273,7 @@ def _to_operation(operation: OperationObject, path: str) -> Operation:
 def _to_argument(argument: str | ArgumentObject, path: str) -> Argument:
     match argument:
         case str() if argument.startswith("0x"):
-            return read_hex(argument, path, bundles.MAX_VALUE_BYTES)
+            return read_hex(argument, path, MAX_VALUE_BYTES)
         case str():
             return read_amount(argument, path) if _starts_with_digit(argument) else read_text(argument, path)
         case ArgumentObject(text=str(text), leg=UnsetType(), output=UnsetType()):
