@@ -1,6 +1,6 @@
 """Rebuild a replica's execution state and chain position from the store (R1, D1).
 
-`Components` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
+`Replay` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
 by accident, so it restarts as an observer, which follows the chain without signing.
 
 A lane is one validator's hash chain of batches.

@@ -73,8 +73,8 @@ from sequencer.protocol.primitives import (
     get_earliest,
 )
 from sequencer.replica.attestation.client_session import ClientSession
-from sequencer.replica.components import Components
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, RequeueCheck, SubmissionCheck
 from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_epoch_counters, collect_statistics
@@ -92,25 +92,17 @@ class Replica:
         self._counters: Counter[str] = Counter()
         self._ungreeted: dict[ValidatorId, None] = {}
         """The peers that are due another HELLO. It repeats new votes, so it must follow their log records (D1)."""
-        self._bind(Components(config, recovery))
+        self._bind(EpochComponents.at_startup(config, recovery))
 
     @property
     def config(self) -> ReplicaConfig:
         return self._config
 
-    def _bind(self, components: Components) -> None:
-        self._components = components
-        self.engine: ExecutionEngine = components.engine
+    def _bind(self, epoch: EpochComponents) -> None:
+        self._epoch, self._services = epoch, epoch.services
+        self.engine: ExecutionEngine = epoch.engine
         """The execution state. Callers must not modify it."""
-        self._committee = components.committee
-        self._consensus = components.consensus
-        self._lanes = components.lanes
-        self._mempool = components.mempool
-        self._certifier = components.certifier
-        self._checks = components.checks
-        self._block_sync = components.block_sync
-        self._block_server = components.block_server
-        self._step_loop = StepLoop(components)
+        self._step_loop = StepLoop(epoch)
 
     # Driver interface
 
@@ -120,24 +112,24 @@ class Replica:
             raise LocalError("the replica has already been started")
         self._is_started = True
         effects: list[out.Effect] = []
-        self._components.pause_if_stale(now)
+        self._epoch.guard.pause_if_stale(now)
         self._start_components(effects, now)
         self._step(effects, now)
         return tuple(effects)
 
     def _start_components(self, effects: list[out.Effect], now: Instant) -> None:
         """Start the components from their recovered state (R1)."""
-        effects.extend(out.StoreExecution(executed) for executed in self._components.recovered.replayed)
+        effects.extend(out.StoreExecution(executed) for executed in self._epoch.replayed)
         # mutant: epoch_not_persisted
-        if self._components.stored.vote_log_epoch < self._committee.epoch:
-            effects.append(out.PersistEpoch(self._committee.epoch))
-        self._lanes.restore(self._components.stored.batches, self._components.stored.votes)
-        self._components.stop_signing_on_alarm()
-        self._certifier.start()
-        self._consensus.start(now)
+        if self._epoch.stored.vote_log_epoch < self._epoch.committee.epoch:
+            effects.append(out.PersistEpoch(self._epoch.committee.epoch))
+        self._epoch.lanes.restore(self._epoch.stored.batches, self._epoch.stored.votes)
+        self._epoch.guard.stop_signing_on_alarm()
+        self._epoch.certifier.start()
+        self._epoch.consensus.start(now)
         # mutant: unordered_items_dropped
-        if self._components.unordered:
-            self._on_checked(self._checks.start(RequeueCheck(_list_items(self._components.unordered))), now)
+        if self._epoch.unordered:
+            self._on_checked(self._services.checks.start(RequeueCheck(_list_items(self._epoch.unordered))), now)
 
     def handle(self, event: events.Event, now: Instant) -> tuple[out.Effect, ...]:
         """Process one event and return the effects in the order in which they must be performed.
@@ -152,8 +144,8 @@ class Replica:
             raise LocalError("the replica has not been started; call start() first")
         if isinstance(event, events.SnapshotInstalled):
             return self._on_snapshot_installed(event, now)
-        if self._components.installer.is_running:
-            self._components.installer.defer(event)
+        if self._services.installer.is_running:
+            self._services.installer.defer(event)
             return ()
         effects: list[out.Effect] = []
         needs_step = True
@@ -163,7 +155,7 @@ class Replica:
             if not isinstance(event, events.MessageReceived):
                 raise
             self._counters["messages_rejected"] += 1
-            self._block_sync.on_faulty(event.peer)
+            self._services.block_sync.on_faulty(event.peer)
             # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
         if needs_step or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
@@ -172,20 +164,20 @@ class Replica:
 
     def _on_snapshot_installed(self, event: events.SnapshotInstalled, now: Instant) -> tuple[out.Effect, ...]:
         """Rebuild the components from the installed snapshot, then process the deferred events (R1, R2)."""
-        previous = self._components
-        restored, deferred = previous.installer.end()
+        previous = self._epoch
+        restored, deferred = self._services.installer.end()
         effects: list[out.Effect] = []
-        self._rebuild(event.recovery, restored, effects, now)
-        if self._committee.epoch == previous.committee.epoch:
+        self._replace_epoch(previous.after_snapshot(self._config, event.recovery, restored), effects, now)
+        if self._epoch.committee.epoch == previous.committee.epoch:
             # mutant: state_sync_drops_certificates
             for certificate in previous.consensus.get_hello_certificates():  # Peers may still need these (F4).
-                self._consensus.on_certificate(certificate, now)
-            for peer, hello in self._components.peers.items():
+                self._epoch.consensus.on_certificate(certificate, now)
+            for peer, hello in self._services.peers.items():
                 if hello is not None and (index := self._find_sender(peer, hello.epoch)) is not None:
                     with suppress(PeerError):  # A HELLO that arrived in an earlier epoch has not been validated.
-                        self._lanes.on_hello(index, hello.have)
-            self._lanes.announce()
-        self._components.state_sync.on_installed(now)
+                        self._epoch.lanes.on_hello(index, hello.have)
+            self._epoch.lanes.announce()
+        self._services.state_sync.on_installed(now)
         self._step(effects, now)
         for deferred_event in deferred:
             effects.extend(self.handle(deferred_event, now))
@@ -193,23 +185,23 @@ class Replica:
 
     def _enter_next_epoch(self, effects: list[out.Effect], now: Instant) -> None:
         """Rebuild the components for the next committee, which starts from the closing block (E5)."""
-        previous = self._components
-        self._rebuild(previous.make_next_epoch_state(), previous.engine, effects, now)
-        if self._lanes.own is not None and (abandoned := _list_items(previous.list_abandoned(self._committee))):
+        previous = self._epoch
+        self._replace_epoch(previous.for_next_epoch(self._config), effects, now)
+        if self._epoch.lanes.own is not None and (
+            abandoned := _list_items(previous.list_abandoned(self._epoch.committee))
+        ):
             self._admit_gossiped(events.ItemsGossiped(abandoned), now)
 
-    def _rebuild(
-        self, recovery: RecoveredState, engine: ExecutionEngine | None, effects: list[out.Effect], now: Instant
-    ) -> None:
-        previous = self._components
+    def _replace_epoch(self, epoch: EpochComponents, effects: list[out.Effect], now: Instant) -> None:
+        previous = self._epoch
         self._counters.update(collect_epoch_counters(previous))
-        self._bind(Components(self._config, recovery, previous, engine))
-        self._mempool.resume(now)
+        self._bind(epoch)
+        self._services.mempool.resume(now)
         self._start_components(effects, now)
-        if self._committee.epoch != previous.committee.epoch:
+        if self._epoch.committee.epoch != previous.committee.epoch:
             effects.append(out.UpdateMembership(self.membership))
-            if not self._components.is_catching_up:
-                self._ungreeted.update(dict.fromkeys(self._components.peers))
+            if not self._epoch.is_catching_up:
+                self._ungreeted.update(dict.fromkeys(self._services.peers))
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which `TimerFired` is next due, if any."""
@@ -218,7 +210,7 @@ class Replica:
     def _step(self, effects: list[out.Effect], now: Instant) -> None:
         """Run the step loop and recompute the timer."""
         self._step_loop.run(effects, now)
-        while self._ungreeted or self._components.may_enter_next_epoch:
+        while self._ungreeted or self._epoch.may_enter_next_epoch:
             if self._ungreeted:
                 peers, self._ungreeted = self._ungreeted, {}
                 for peer in peers:
@@ -226,100 +218,100 @@ class Replica:
             else:
                 self._enter_next_epoch(effects, now)
             self._step_loop.run(effects, now)
-        if self._components.installer.is_running:
+        if self._services.installer.is_running:
             self._timer_ms = None
             return
         self._timer_ms = get_earliest(
-            self._consensus.get_timer(),
-            self._lanes.get_timer(),
-            self._mempool.get_timer(),
-            self._step_loop.get_sync_timer(),
+            self._epoch.consensus.get_timer(),
+            self._epoch.lanes.get_timer(),
+            self._services.mempool.get_timer(),
+            self._step_loop.sync.get_timer(),
         )
 
     def add_to_lane(self, item: ClientItem, now: Instant) -> None:
         """Queue an item for the next batch without the mempool's checks. Only Byzantine behaviours do this."""
-        self._lanes.add_item(item.id, item.item_bytes, now)
+        self._epoch.lanes.add_item(item.id, item.item_bytes, now)
 
     # Read-only queries
 
     @property
     def membership(self) -> Membership:
         """The current committee, this node's index in it, and the validators to connect to (E6)."""
-        return self._components.make_membership()
+        return self._epoch.make_membership()
 
     @property
     def committee(self) -> Committee:
         """The committee of the current epoch."""
-        return self._committee
+        return self._epoch.committee
 
     @property
     def follower(self) -> CommitteeFollower:
         """The recent committees and epoch changes. Callers must not modify it."""
-        return self._components.follower
+        return self._services.follower
 
     @property
     def inbox(self) -> InboxRelay:
         """The entries that this node has read from the L1. Callers must not modify it."""
-        return self._components.inbox
+        return self._services.inbox
 
     @property
     def observer_reason(self) -> str | None:
         """The reason why this validator follows the chain without signing, if it does (D1, D3)."""
-        return self._components.observer_reason
+        return self._epoch.guard.observer_reason
 
     @property
     def client(self) -> ClientSession | None:
         """The session with this executor's execution client, if it has one. Callers must not modify it."""
-        return self._components.attestations.client
+        return self._services.attestations.client
 
     def get_alarm(self) -> str | None:
         """Return the safety violation that makes this node's results untrustworthy, if any (C2, E2)."""
-        return self._components.alarm
+        return self._epoch.guard.alarm
 
     def wants_gossiped_item(self, item: bytes) -> bool:
         """Return whether a gossiped item is worth decoding, judging by its header alone (O8)."""
-        return self._components.screen.is_wanted(item, self._mempool.gossip_window)
+        return self._services.screen.is_wanted(item, self._services.mempool.gossip_window)
 
     def is_worth_gossiping(self, checked: CheckedItem) -> bool:
         """Return whether a decoded item justifies forwarding the gossip message that carried it (O8)."""
-        return self._mempool.is_worth_gossiping(checked)
+        return self._services.mempool.is_worth_gossiping(checked)
 
     def get_held(self, bundle_id: Digest) -> ClientItem | None:
         """Return the bundle if it is in the mempool. The hash of an Ethereum transaction finds its bundle."""
-        return self._mempool.get(bundle_id) or self.evm_index.bundles.get(bundle_id)
+        return self._services.mempool.get(bundle_id) or self.evm_index.bundles.get(bundle_id)
 
     @property
     def evm_index(self) -> EvmIndex:
         """The Ethereum transactions in the mempool. Callers must not modify it."""
-        return self._mempool.evm_index
+        return self._services.mempool.evm_index
 
     def get_dropped(self, bundle_id: Digest) -> DroppedTx | None:
         """Return the record of a bundle that the mempool recently dropped without ordering it."""
-        return self._mempool.dropped.get(bundle_id)
+        return self._services.mempool.dropped.get(bundle_id)
 
     def get_pending_sequence(self, payer: Address, channel: int) -> int:
         """Return the sequence number that the channel's next new transaction should use."""
-        return self._mempool.get_pending_sequence(payer, channel)
+        return self._services.mempool.get_pending_sequence(payer, channel)
 
     def is_pending(self, bundle_id: Digest) -> bool:
         """Return whether the bundle is in the mempool."""
-        return self._mempool.contains(bundle_id)
+        return self._services.mempool.contains(bundle_id)
 
     def get_statistics(self) -> ReplicaStatistics:
         """Return the current status and counters."""
-        return collect_statistics(self._components, self._counters)
+        return collect_statistics(self._epoch, self._counters, self._step_loop.sync.describe())
 
     def list_votes(self) -> list[ViewVotes]:
         """Return who voted in the latest views, up to the current one."""
-        return self._consensus.list_votes()
+        return self._epoch.consensus.list_votes()
 
     def get_evidence(self) -> tuple[Evidence, ...]:
         """Return the verified evidence against validators, oldest first (X1-X7)."""
-        return self._components.evidence.held
+        return self._epoch.evidence.held
 
     def get_bounds(self, now: Instant) -> TableBounds:
         """Return the size and limit of each in-memory table by name (I11)."""
-        return collect_bounds(self._components, now.mono_ms)
+        return collect_bounds(self._epoch, now.mono_ms)
 
     # Event dispatch
 
@@ -333,32 +325,34 @@ class Replica:
             case events.Continued():
                 self._step_loop.on_continued()
             case events.ItemsChecked(request, results):
-                return self._on_checked(self._checks.on_checked(request, results), now) or bool(self._checks.output)
+                return self._on_checked(self._services.checks.on_checked(request, results), now) or bool(
+                    self._services.checks.output
+                )
             case events.ItemsSubmitted(request, items):
                 self._on_items_submitted(request, items, now)
             case events.ItemsGossiped():
                 if self._config.is_gossip_enabled:
                     self._admit_gossiped(event, now)
             case events.ExecutorVotesReceived(votes):
-                self._components.attestations.on_votes(votes)
+                self._services.attestations.on_votes(votes)
             case events.ClientResponded():
-                self._components.attestations.on_client_response(event)
+                self._services.attestations.on_client_response(event)
             case events.L1EntriesFinalized(block):
-                self._components.inbox.on_entries(block)
+                self._services.inbox.on_entries(block)
             case events.L1FinalityViolated(reason):
-                self._components.inbox.halt(reason)
+                self._services.inbox.halt(reason)
             case events.BlocksLoaded():
-                _append(effects, self._block_server.on_loaded(event))
+                _append(effects, self._services.block_server.on_loaded(event))
             case events.BatchesLoaded():
-                _append(effects, self._block_server.on_batches_loaded(event))
+                _append(effects, self._services.block_server.on_batches_loaded(event))
             case events.EpochChangesLoaded():
-                _append(effects, self._block_server.on_epoch_changes_loaded(event))
+                _append(effects, self._services.block_server.on_epoch_changes_loaded(event))
             case events.KeysAdded(keys):
                 self._config = replace(self._config, keys=(*self._config.keys, keys))
             case events.SnapshotLoaded():
-                _append(effects, self._components.snapshot_server.on_loaded(event))
+                _append(effects, self._services.snapshot_server.on_loaded(event))
             case events.SnapshotChunkLoaded():
-                _append(effects, self._components.snapshot_server.on_chunk_loaded(event))
+                _append(effects, self._services.snapshot_server.on_chunk_loaded(event))
             case events.PeerConnected(peer):
                 self._on_peer_connected(peer, effects)
             case events.PeerDisconnected(peer):
@@ -373,45 +367,45 @@ class Replica:
         """
         epoch = get_message_epoch(message)
         # mutant: other_epoch_accepted
-        index = self._find_sender(peer, self._committee.epoch if epoch is None else epoch)
+        index = self._find_sender(peer, self._epoch.committee.epoch if epoch is None else epoch)
         if index is not None and (needs_step := self._on_member_message(index, message, effects, now)) is not None:
             return needs_step
         match message:
             case GetBatches():
-                _append(effects, self._block_server.on_fetch(peer, message))
-            case Batches() if epoch in (None, self._committee.epoch):
-                self._lanes.on_batches(message, now)
+                _append(effects, self._services.block_server.on_fetch(peer, message))
+            case Batches() if epoch in (None, self._epoch.committee.epoch):
+                self._epoch.lanes.on_batches(message, now)
             case Hello():
                 self._on_hello(peer, message, effects, now)
             case SyncRequest():
-                _append(effects, self._block_server.on_sync(peer, message, self.engine.height))
+                _append(effects, self._services.block_server.on_sync(peer, message, self.engine.height))
             case SyncResponse():
                 self._on_sync_response(peer, message, now)
             case GetEpochChanges():
-                _append(effects, self._block_server.on_get_epoch_changes(peer, message))
+                _append(effects, self._services.block_server.on_get_epoch_changes(peer, message))
             case EpochChanges(changes):
-                self._components.epoch_sync.on_response(peer, self._components.epoch_end.on_changes(changes), now)
+                self._services.epoch_sync.on_response(peer, self._epoch.epoch_end.on_changes(changes), now)
             case EvidenceMessage():
-                effects.extend(self._components.evidence.on_evidence(peer, message))
+                effects.extend(self._epoch.evidence.on_evidence(peer, message))
             case GetSnapshot():
-                _append(effects, self._components.snapshot_server.on_get_snapshot(peer, message))
+                _append(effects, self._services.snapshot_server.on_get_snapshot(peer, message))
             case SnapshotOffer():
-                self._components.state_sync.on_offer(peer, message, now)
+                self._services.state_sync.on_offer(peer, message, now)
                 if message.manifest is not None:
-                    self._components.epoch_sync.on_claim(peer, message.manifest.header.epoch)
+                    self._services.epoch_sync.on_claim(peer, message.manifest.header.epoch)
             case GetSnapshotChunk():
-                _append(effects, self._components.snapshot_server.on_get_chunk(peer, message))
+                _append(effects, self._services.snapshot_server.on_get_chunk(peer, message))
             case SnapshotChunk():
-                self._components.state_sync.on_chunk(peer, message, now)
+                self._services.state_sync.on_chunk(peer, message, now)
             case _:
                 return False
         return True
 
     def _find_sender(self, peer: ValidatorId, epoch: int) -> ValidatorIndex | None:
         """Return the peer's index if both nodes are members of the current committee and `epoch` is the current one."""
-        is_current = epoch == self._committee.epoch and self._components.index is not None
-        index = self._committee.indices.get(peer) if is_current else None
-        return None if index == self._components.index else index
+        is_current = epoch == self._epoch.committee.epoch and self._epoch.index is not None
+        index = self._epoch.committee.indices.get(peer) if is_current else None
+        return None if index == self._epoch.index else index
 
     def _on_member_message(
         self, peer: ValidatorIndex, message: PeerMessage, effects: list[out.Effect], now: Instant
@@ -422,140 +416,139 @@ class Replica:
         """
         match message:
             case Vote():
-                return self._consensus.on_vote(peer, message, now)
+                return self._epoch.consensus.on_vote(peer, message, now)
             case Have():
-                return self._lanes.on_have(peer, message)
+                return self._epoch.lanes.on_have(peer, message)
             case Batch():
-                self._lanes.on_batch(peer, message, now)
+                self._epoch.lanes.on_batch(peer, message, now)
             case Proposal():
-                self._consensus.on_proposal(peer, message, now)
+                self._epoch.consensus.on_proposal(peer, message, now)
             case CommitmentVote():
-                return self._certifier.on_vote(peer, message)
+                return self._epoch.certifier.on_vote(peer, message)
             case Certificate():
-                return self._consensus.on_certificate(message, now)
+                return self._epoch.consensus.on_certificate(message, now)
             case GetBatches():
-                return self._lanes.on_get_batches(peer, message) or None
+                return self._epoch.lanes.on_get_batches(peer, message) or None
             case GetBlockHeaders():
-                self._consensus.on_get_blocks(peer, message)
+                self._epoch.consensus.on_get_blocks(peer, message)
             case GetCertificates():
-                self._consensus.on_get_certificates(peer, message, now)
+                self._epoch.consensus.on_get_certificates(peer, message, now)
             case BlockHeaders():
-                self._consensus.on_block_headers(message, now)
+                self._epoch.consensus.on_block_headers(message, now)
             case CommitmentCertificate():
-                self._certifier.on_certificate(message)
+                self._epoch.certifier.on_certificate(message)
             case L1Vote():
-                self._components.l1_certifier.on_vote(peer, message)
+                self._epoch.l1_certifier.on_vote(peer, message)
             case SegmentVote():
-                return self._components.inbox.on_vote(peer, message)
+                return self._services.inbox.on_vote(peer, message)
             case DecryptionShares():
-                return self._components.shares.on_shares(peer, message, now)
+                return self._epoch.shares.on_shares(peer, message, now)
             case SignedDigest():
-                components = self._components
-                found = components.evidence.on_signed_digest(peer, message, components.find_conflicts(message))
-                effects.extend(components.address(found))
+                found = self._epoch.evidence.on_signed_digest(peer, message, self._epoch.find_conflicts(message))
+                effects.extend(self._epoch.address(found))
             case _:
                 return None
         return True
 
     def _on_timer(self, now: Instant) -> None:
-        self._mempool.on_timer(now)
-        self._consensus.on_timer(now)
+        self._services.mempool.on_timer(now)
+        self._epoch.consensus.on_timer(now)
 
     def _on_peer_connected(self, peer: ValidatorId, effects: list[out.Effect]) -> None:
-        self._components.peers[peer] = None
-        self._block_sync.on_connected(peer)
-        self._components.state_sync.on_connected(peer)
-        self._components.epoch_sync.on_connected(peer)
+        self._services.peers[peer] = None
+        self._services.block_sync.on_connected(peer)
+        self._services.state_sync.on_connected(peer)
+        self._services.epoch_sync.on_connected(peer)
         self._greet(peer, effects)
-        self._components.attestations.on_connected()
-        effects.extend(self._components.evidence.on_connected(peer))
+        self._services.attestations.on_connected()
+        effects.extend(self._epoch.evidence.on_connected(peer))
 
     def _greet(self, peer: ValidatorId, effects: list[out.Effect]) -> None:
         """Send HELLO and resend recent messages that the peer may have lost or dropped (F5, E6)."""
         hello = Hello(
             PROTOCOL_VERSION,
             self._config.genesis.chain_id,
-            self._committee.epoch,
-            self._consensus.view,
-            self._consensus.head.height,
-            self._consensus.finalized_view,
-            self._consensus.finalized_digest,
-            self._consensus.get_hello_certificates(),
-            self._consensus.get_hello_votes(),
-            self._lanes.make_full_have(),
-            self._components.follower.epoch,
+            self._epoch.committee.epoch,
+            self._epoch.consensus.view,
+            self._epoch.consensus.head.height,
+            self._epoch.consensus.finalized_view,
+            self._epoch.consensus.finalized_digest,
+            self._epoch.consensus.get_hello_certificates(),
+            self._epoch.consensus.get_hello_votes(),
+            self._epoch.lanes.make_full_have(),
+            self._services.follower.epoch,
         )
         effects.append(out.Send(peer, hello))
-        if (index := self._find_sender(peer, self._committee.epoch)) is not None:
-            proposal = self._consensus.get_own_proposal()
+        if (index := self._find_sender(peer, self._epoch.committee.epoch)) is not None:
+            proposal = self._epoch.consensus.get_own_proposal()
             if proposal is not None:
                 effects.append(out.Send(peer, proposal))
-            self._components.shares.send_recent(peer)
-            self._certifier.send_recent(index)
-            self._components.l1_certifier.send_recent(index)
-            self._components.inbox.send_recent(index)
+            self._epoch.shares.send_recent(peer)
+            self._epoch.certifier.send_recent(index)
+            self._epoch.l1_certifier.send_recent(index)
+            self._services.inbox.send_recent(index)
 
     def _on_peer_disconnected(self, peer: ValidatorId) -> None:
-        self._components.peers.pop(peer, None)
-        if (index := self._committee.indices.get(peer)) is not None:
-            self._consensus.on_disconnected(index)
-            self._lanes.on_disconnected(index)
-        self._block_sync.on_disconnected(peer)
-        self._components.state_sync.on_disconnected(peer)
-        self._components.epoch_sync.on_disconnected(peer)
+        self._services.peers.pop(peer, None)
+        if (index := self._epoch.committee.indices.get(peer)) is not None:
+            self._epoch.consensus.on_disconnected(index)
+            self._epoch.lanes.on_disconnected(index)
+        self._services.block_sync.on_disconnected(peer)
+        self._services.state_sync.on_disconnected(peer)
+        self._services.epoch_sync.on_disconnected(peer)
 
     def _on_hello(self, peer: ValidatorId, hello: Hello, effects: list[out.Effect], now: Instant) -> None:
         """Process a peer's handshake, which reports its epoch, height, certificates, votes and batches (F5, L2b)."""
         if hello.version != PROTOCOL_VERSION or hello.chain_id != self._config.genesis.chain_id:
             raise PeerError(f"hello: validator {peer} (version {hello.version}) has a different version or chain id")
-        earlier = self._components.peers.get(peer)
+        earlier = self._services.peers.get(peer)
         if earlier is not None and hello.epoch < earlier.epoch:
             return  # Otherwise a peer could alternate between epochs to be greeted again and again.
-        self._block_sync.on_peer_height(peer, hello.finalized_height)
-        self._components.epoch_sync.on_claim(peer, hello.newest_epoch)
+        self._services.block_sync.on_peer_height(peer, hello.finalized_height)
+        self._services.epoch_sync.on_claim(peer, hello.newest_epoch)
         if (index := self._find_sender(peer, hello.epoch)) is not None:
             for certificate in hello.certificates:
-                self._consensus.on_certificate(certificate, now)
+                self._epoch.consensus.on_certificate(certificate, now)
             for vote in hello.votes:
-                self._consensus.on_vote(index, vote, now)
-            self._lanes.on_hello(index, hello.have)
-            self._components.confirm_lane(index, hello.have, now)
+                self._epoch.consensus.on_vote(index, vote, now)
+            self._epoch.lanes.on_hello(index, hello.have)
+            self._epoch.guard.confirm_lane(index, hello.have, now)
             # A peer that has just entered this epoch has dropped the epoch's messages so far.
             # mutant: late_peer_not_greeted
             if earlier is not None and earlier.epoch < hello.epoch:
                 self._ungreeted[peer] = None
-        self._components.peers[peer] = hello
+        self._services.peers[peer] = hello
 
     def _on_sync_response(self, peer: ValidatorId, response: SyncResponse, now: Instant) -> None:
         """Verify synced blocks and pass on their shares, batches and headers (R2, H10)."""
-        pipeline = self._components.pipeline
-        blocks = self._block_sync.verify_response(peer, response, pipeline.delivered, pipeline.lacks_shares)
+        pipeline = self._epoch.pipeline
+        blocks = self._services.block_sync.verify_response(peer, response, pipeline.delivered, pipeline.lacks_shares)
         # mutant: shares_not_synced
-        self._components.shares.on_sync_response(peer, response, now)
-        if response.commitment is not None and response.commitment.epoch == self._committee.epoch:
-            self._certifier.on_certificate(response.commitment)
+        self._epoch.shares.on_sync_response(peer, response, now)
+        if response.commitment is not None and response.commitment.epoch == self._epoch.committee.epoch:
+            self._epoch.certifier.on_certificate(response.commitment)
         if response.epoch_change is not None:
-            self._components.epoch_end.on_changes((response.epoch_change,))
+            self._epoch.epoch_end.on_changes((response.epoch_change,))
         if not blocks:
             return
-        self._lanes.add_verified((batch for block in blocks for batch in block.batches), now)
-        self._consensus.add_headers(tuple(block.header for block in blocks), now)
+        self._epoch.lanes.add_verified((batch for block in blocks for batch in block.batches), now)
+        self._epoch.consensus.add_headers(tuple(block.header for block in blocks), now)
         for block in blocks:
             if block.finalization is not None and block.finalization.digest == block.header.digest:
-                self._consensus.on_certificate(block.finalization, now)
-        self._consensus.on_finalized_chain(FinalizedHeader(blocks[-1].header, blocks[-1].finalization), now)
+                self._epoch.consensus.on_certificate(block.finalization, now)
+        self._epoch.consensus.on_finalized_chain(FinalizedHeader(blocks[-1].header, blocks[-1].finalization), now)
 
     def _on_items_submitted(self, request: int, items: tuple[bytes, ...], now: Instant) -> None:
         """Check the items that pass screening and fit the admission window. The rest are never decoded (O6, O8)."""
-        screened = self._components.screen.reserve(items, self._mempool.client_window)
+        screened = self._services.screen.reserve(items, self._services.mempool.client_window)
         self._counters["submissions_rejected"] += screened.excess > 0
         check = SubmissionCheck(request, screened.items, screened, now.mono_ms)
-        self._on_checked(self._checks.start(check), now)
+        self._on_checked(self._services.checks.start(check), now)
 
     def _admit_gossiped(self, event: events.ItemsGossiped, now: Instant) -> None:
-        screened = self._components.screen.reserve(event.items, self._mempool.gossip_window)
+        screened = self._services.screen.reserve(event.items, self._services.mempool.gossip_window)
         check = GossipCheck(screened.items, screened.charges, now.mono_ms)
-        self._on_checked(self._checks.start(check, event.checked), now)
+        self._on_checked(self._services.checks.start(check, event.checked), now)
 
     def _on_checked(self, completed: CompletedCheck | None, now: Instant) -> bool:
         """Pass check results to the waiting component. Return whether the step loop needs to run."""
@@ -564,22 +557,20 @@ class Replica:
         check, results = completed
         match check:
             case SubmissionCheck(request, _, screened, received_ms):
-                self._mempool.client_window.release(screened.charges)
-                self._mempool.on_submitted(request, screened, results, now, now.mono_ms - received_ms)
+                self._services.mempool.client_window.release(screened.charges)
+                self._services.mempool.on_submitted(request, screened, results, now, now.mono_ms - received_ms)
             case GossipCheck(_, charges, received_ms):
-                self._mempool.gossip_window.release(charges)
-                self._mempool.on_gossiped(results, now, now.mono_ms - received_ms)
-                self._components.relay.on_gossiped(results)
+                self._services.mempool.gossip_window.release(charges)
+                self._services.mempool.on_gossiped(results, now, now.mono_ms - received_ms)
+                self._services.relay.on_gossiped(results)
             case RequeueCheck():
-                self._mempool.restore(results, now, is_batched=False)
+                self._services.mempool.restore(results, now, is_batched=False)
             case BatchCheck(_, lane):
-                if lane == self._components.index:
-                    self._mempool.restore(results, now)
-                self._components.attestations.on_batch(results)
+                if lane == self._epoch.index:
+                    self._services.mempool.restore(results, now)
+                self._services.attestations.on_batch(results)
                 # A finalized block may have been waiting for this check.
-                return (
-                    lane == self._components.index or self._components.pipeline.lag > 0 or self._consensus.is_due(now)
-                )
+                return lane == self._epoch.index or self._epoch.pipeline.lag > 0 or self._epoch.consensus.is_due(now)
         return True
 
 

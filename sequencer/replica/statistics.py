@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Epoch, Height, TableBounds, View
 from sequencer.replica.attestation.attester import ExecutorStatus
-from sequencer.replica.components import Components
+from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES
 from sequencer.replica.sync.backward_sync import MAX_PROVEN_DIGESTS
 
@@ -25,32 +25,33 @@ MAX_PEERS = 5 * MAX_COMMITTEE_SIZE
 """The host connects the members of up to four committees and as many seed peers as one can have (E6)."""
 
 
-def collect_bounds(components: Components, now_ms: int) -> TableBounds:
+def collect_bounds(epoch: EpochComponents, now_ms: int) -> TableBounds:
     """Return the current (size, limit) of each in-memory table.
 
     For a table that exists per peer or lane, the largest instance is reported. Some limits grow with the number of
     unfinalized views.
     """
+    services = epoch.services
     # Either value can trail the other after a restart or while headers are missing.
-    final_view = min(components.consensus.head.view, components.consensus.finalized_view)
-    peers = len(components.make_membership().validators) - (components.index is not None)
+    final_view = min(epoch.consensus.head.view, epoch.consensus.finalized_view)
+    peers = len(epoch.make_membership().validators) - (epoch.index is not None)
     return {
-        **components.consensus.get_bounds(),
-        **components.lanes.get_bounds(now_ms, components.consensus.view - final_view),
-        **components.mempool.get_bounds(),
-        **components.relay.get_bounds(),
-        **components.inbox.get_bounds(),
-        **components.certifier.get_bounds(),
-        **components.shares.get_bounds(),
-        **components.checks.get_bounds(),
-        **components.evidence.get_bounds(),
-        "peers": (len(components.peers), MAX_PEERS),
-        "sync_requests_open": (components.block_server.syncs_open, peers),
-        "backward_sync_digests": (components.block_sync.backward_sync.size, MAX_PROVEN_DIGESTS),
-        "stored_fetches_open": (components.block_server.fetches_open, peers),
-        **components.attestations.get_bounds(),
-        "messages_deferred": (components.installer.deferred_messages, MAX_DEFERRED_MESSAGES),
-        "snapshot_requests_open": (components.snapshot_server.requests_open, 2 * peers),
+        **epoch.consensus.get_bounds(),
+        **epoch.lanes.get_bounds(now_ms, epoch.consensus.view - final_view),
+        **services.mempool.get_bounds(),
+        **services.relay.get_bounds(),
+        **services.inbox.get_bounds(),
+        **epoch.certifier.get_bounds(),
+        **epoch.shares.get_bounds(),
+        **services.checks.get_bounds(),
+        **epoch.evidence.get_bounds(),
+        "peers": (len(services.peers), MAX_PEERS),
+        "sync_requests_open": (services.block_server.syncs_open, peers),
+        "backward_sync_digests": (services.block_sync.backward_sync.size, MAX_PROVEN_DIGESTS),
+        "stored_fetches_open": (services.block_server.fetches_open, peers),
+        **services.attestations.get_bounds(),
+        "messages_deferred": (services.installer.deferred_messages, MAX_DEFERRED_MESSAGES),
+        "snapshot_requests_open": (services.snapshot_server.requests_open, 2 * peers),
     }
 
 
@@ -105,77 +106,77 @@ class ReplicaStatistics:
     """Which keys of this validator are not the registered ones, if any (H7, E5)."""
 
 
-def collect_epoch_counters(components: Components) -> dict[str, int]:
+def collect_epoch_counters(epoch: EpochComponents) -> dict[str, int]:
     """Return the counters of the components that are rebuilt for each epoch and snapshot."""
-    lanes = components.lanes.counters
+    lanes = epoch.lanes.counters
     return {
         "batches_out_of_window": lanes.batches_out_of_window,
         "batches_rejected": lanes.batches_rejected,
         "batches_pushed": lanes.batches_pushed,
         "fetch_cache_misses": lanes.fetch_cache_misses,
-        "views_nullified": components.consensus.views_nullified,
-        **asdict(components.consensus.counters),
-        **asdict(components.shares.counters),
-        **components.lanes.bound_counters,
-        "commitment_votes_evicted": components.certifier.votes_evicted,
-        "evidence_rejected": components.evidence.rejected,
-        "evidence_corrupt": components.evidence.corrupt,
-        "evidence_undecodable": components.evidence.undecodable,
+        "views_nullified": epoch.consensus.views_nullified,
+        **asdict(epoch.consensus.counters),
+        **asdict(epoch.shares.counters),
+        **epoch.lanes.bound_counters,
+        "commitment_votes_evicted": epoch.certifier.votes_evicted,
+        "evidence_rejected": epoch.evidence.rejected,
+        "evidence_corrupt": epoch.evidence.corrupt,
+        "evidence_undecodable": epoch.evidence.undecodable,
     }
 
 
-def collect_statistics(components: Components, own_counters: Counter[str]) -> ReplicaStatistics:
+def collect_statistics(epoch: EpochComponents, own_counters: Counter[str], sync_state: str | None) -> ReplicaStatistics:
     """Combine the components' statistics with the counters of `Replica` and of its earlier components."""
-    mempool = components.mempool.counters
+    services, mempool = epoch.services, epoch.services.mempool.counters
     return ReplicaStatistics(
-        role=components.role,
-        observer_reason=components.observer_reason,
-        clock_skew_ms=components.clock_skew.skew_ms,
-        alarm=components.alarm,
-        epoch=components.committee.epoch,
-        view=components.consensus.view,
-        finalized_view=components.consensus.finalized_view,
-        finalized_height=components.consensus.head.height,
-        executed_height=components.engine.height,
-        certified_height=components.certifier.certified_height,
-        checkpoint_height=components.certifier.checkpoint_height,
-        is_halted=components.certifier.is_halted,
-        is_behind=components.block_sync.is_behind(components.engine.height),
-        delivery_lag=components.pipeline.lag,
-        admission_limit=components.mempool.client_window.limit,
-        admission_backlog=components.mempool.client_window.used,
-        mempool_size=components.mempool.size,
+        role=epoch.guard.role,
+        observer_reason=epoch.guard.observer_reason,
+        clock_skew_ms=services.clock_skew.skew_ms,
+        alarm=epoch.guard.alarm,
+        epoch=epoch.committee.epoch,
+        view=epoch.consensus.view,
+        finalized_view=epoch.consensus.finalized_view,
+        finalized_height=epoch.consensus.head.height,
+        executed_height=epoch.engine.height,
+        certified_height=epoch.certifier.certified_height,
+        checkpoint_height=epoch.certifier.checkpoint_height,
+        is_halted=epoch.certifier.is_halted,
+        is_behind=services.block_sync.is_behind(epoch.engine.height),
+        delivery_lag=epoch.pipeline.lag,
+        admission_limit=services.mempool.client_window.limit,
+        admission_backlog=services.mempool.client_window.used,
+        mempool_size=services.mempool.size,
         gossip_published=mempool.gossip_published,
         gossip_received=mempool.gossip_received,
         gossip_included=mempool.gossip_included,
-        peers=tuple(sorted(components.peers)),
-        following=None if components.block_sync.rotation is None else components.block_sync.rotation.peer,
-        sync_state=components.sync_state,
-        faulty_snapshot_peers=components.state_sync.get_faulty_peers(),
-        executor=components.attestations.get_status(),
-        inbox_halt_reason=components.inbox.halt_reason,
-        key_mismatch=components.key_mismatch,
+        peers=tuple(sorted(services.peers)),
+        following=None if services.block_sync.rotation is None else services.block_sync.rotation.peer,
+        sync_state=sync_state,
+        faulty_snapshot_peers=services.state_sync.get_faulty_peers(),
+        executor=services.attestations.get_status(),
+        inbox_halt_reason=services.inbox.halt_reason,
+        key_mismatch=epoch.key_mismatch,
         counters={
             "items_admitted": mempool.admitted,
             "items_rejected": mempool.rejected,
             "items_expired": mempool.expired,
             "items_evicted": mempool.evicted,
             "items_requeued": mempool.requeued,
-            **{name: count + own_counters[name] for name, count in collect_epoch_counters(components).items()},
-            "sync_requests": components.block_sync.requests_sent,
-            "sync_requests_rejected": components.block_server.requests_rejected,
-            "sync_snapshot_rounds": components.state_sync.counters.rounds,
-            "sync_chunks_received": components.state_sync.counters.chunks_received,
-            "sync_chunks_invalid": components.state_sync.counters.chunks_invalid,
-            "sync_snapshots_invalid": components.state_sync.counters.snapshots_invalid,
-            "sync_snapshots_installed": components.state_sync.counters.snapshots_installed,
-            "snapshot_chunks_served": components.snapshot_server.chunks_served,
-            "snapshot_requests_rejected": components.snapshot_server.requests_rejected,
-            "events_dropped_installing": components.installer.events_dropped,
-            **components.relay.get_counters(),
+            **{name: count + own_counters[name] for name, count in collect_epoch_counters(epoch).items()},
+            "sync_requests": services.block_sync.requests_sent,
+            "sync_requests_rejected": services.block_server.requests_rejected,
+            "sync_snapshot_rounds": services.state_sync.counters.rounds,
+            "sync_chunks_received": services.state_sync.counters.chunks_received,
+            "sync_chunks_invalid": services.state_sync.counters.chunks_invalid,
+            "sync_snapshots_invalid": services.state_sync.counters.snapshots_invalid,
+            "sync_snapshots_installed": services.state_sync.counters.snapshots_installed,
+            "snapshot_chunks_served": services.snapshot_server.chunks_served,
+            "snapshot_requests_rejected": services.snapshot_server.requests_rejected,
+            "events_dropped_installing": services.installer.events_dropped,
+            **services.relay.get_counters(),
             "submissions_rejected": own_counters["submissions_rejected"],
             "messages_rejected": own_counters["messages_rejected"],
-            **components.attestations.get_counters(),
-            "evidence_held": len(components.evidence.held),
+            **services.attestations.get_counters(),
+            "evidence_held": len(epoch.evidence.held),
         },
     )

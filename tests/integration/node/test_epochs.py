@@ -17,7 +17,7 @@ from sequencer.api.results import StatusResponse
 from sequencer.cli.main import main
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.light import TrustedEpoch, TrustExpiredError
-from sequencer.replica.components import TRUST_EXPIRED
+from sequencer.replica.sync_scheduler import TRUST_EXPIRED
 from sequencer.sdk import Client
 from tests.support.node_cluster import NodeCluster
 

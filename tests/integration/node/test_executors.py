@@ -11,7 +11,7 @@ import trio
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
-from sequencer.replica.components import EXECUTOR_TOO_FAR_BEHIND
+from sequencer.replica.sync_scheduler import EXECUTOR_TOO_FAR_BEHIND
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from tests.support.node_cluster import NAMES, NodeCluster

@@ -361,7 +361,7 @@ def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(c
 
 def test_A3_consensus_orders_a_batch_with_an_undecodable_item() -> None:
     cluster = ExecutorCluster()
-    faulty_lane = cluster.replicas[0]._lanes.own
+    faulty_lane = cluster.replicas[0]._epoch.lanes.own
     assert faulty_lane is not None
     faulty_lane.add(bytes(32), b"\xc1", cluster.now_ms)
     bundle = cluster.chain.sign(put(ALPHA, "a"))

@@ -85,8 +85,8 @@ def test_H10_validator_installs_a_snapshot_during_a_round_and_takes_part_in_the_
     data, certificate = engine.take_snapshot(), SigningCommittee(GENESIS).commitment_certificate
     chain = CertifiedChain((engine.commitment,), certificate(engine.height, engine.commitment.digest))
     manifest = SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), chain)
-    late._components.state_sync.output.fetched.append(FetchedSnapshot(manifest, data, (0,)))
-    late._components.state_sync.has_requested = True
+    late._services.state_sync.output.fetched.append(FetchedSnapshot(manifest, data, (0,)))
+    late._services.state_sync.has_requested = True
     assert any(isinstance(each, out.InstallSnapshot) for each in cluster.handle(3, events.TimerFired()))
     for peer in (0, 1):  # These would have completed the round. They are deferred until the installation ends.
         assert not cluster.handle(3, events.MessageReceived(peer, list_released(cluster, peer)[0]))

@@ -146,7 +146,7 @@ def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: 
 
     replica = late.start(3, is_rollback_checked=True)
     late.handle(3, events.MessageReceived(0, EpochChanges(tuple(ahead.disks[0].epoch_changes))))
-    replica._components.installer.begin(FetchedSnapshot(manifest, data, (0,)), GENESIS, replica.config.vms)
+    replica._services.installer.begin(FetchedSnapshot(manifest, data, (0,)), GENESIS, replica.config.vms)
     recovery = replace(EMPTY_RECOVERY, snapshot=data, snapshot_header=engine.header, commitment=certificate)
     late.handle(3, events.SnapshotInstalled(recovery))
     assert (replica.committee.epoch, replica.observer_reason) == (1, reason)

@@ -27,7 +27,7 @@ def install_snapshot(late: ReplicaCluster) -> tuple[Effect, ...]:
     ahead = ReplicaCluster(indices=(0, 1, 2))
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     fetched = make_fetched(ahead.replicas[0].engine)
-    late.replicas[LATE]._components.state_sync.output.fetched.append(fetched)
+    late.replicas[LATE]._services.state_sync.output.fetched.append(fetched)
     late.handle(LATE, TimerFired())
     header, certificate = fetched.manifest.header, fetched.manifest.chain.certificate
     recovery = replace(

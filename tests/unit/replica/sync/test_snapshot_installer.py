@@ -218,11 +218,11 @@ def test_C2_replica_installs_no_snapshot_after_an_alarm(is_alarmed: bool) -> Non
     ahead = ReplicaCluster(indices=(0, 1, 2))
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     fetched = make_fetched(ahead.replicas[0].engine)
-    components = ReplicaCluster(indices=(3,)).replicas[3]._components
+    components = ReplicaCluster(indices=(3,)).replicas[3]._epoch
     if is_alarmed:
         components.consensus._state.stop_signing("two blocks of one view are final")
-    components.state_sync.has_requested = True
-    components.state_sync.output.fetched.append(fetched)
+    components.services.state_sync.has_requested = True
+    components.services.state_sync.output.fetched.append(fetched)
     effects: list[Effect] = []
     StepLoop(components).run(effects, at(0))
     assert [isinstance(effect, InstallSnapshot) for effect in effects].count(True) == (not is_alarmed)

@@ -1,0 +1,261 @@
+"""The components that belong to one committee. They know validators by their indices in it.
+
+A replica builds them at startup, for each new epoch, and after state sync has installed a snapshot.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.unbonding import get_staking_rules
+from sequencer.ordering.consensus.core import Consensus
+from sequencer.ordering.consensus.finality import Anchor
+from sequencer.ordering.consensus.rollback import ROLLBACK_REASON
+from sequencer.ordering.consensus.vote_signer import VoteSigner
+from sequencer.ordering.delivery import DeliveryQueue
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.protocol.chain.batch import Batch
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.errors import UnknownEpochError
+from sequencer.protocol.host.effects import BanPeer, Effect, Send
+from sequencer.protocol.host.peer_messages import GetBatches
+from sequencer.protocol.host.recovery import RecordKind, RecoveredState
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.primitives import Tip, ValidatorIndex
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.certification.epoch_end import EpochEnd
+from sequencer.replica.certification.evidence_pool import EvidencePool
+from sequencer.replica.certification.l1_certifier import L1Certifier
+from sequencer.replica.certification.share_exchange import ShareExchange
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.pipeline import ExecutionPipeline
+from sequencer.replica.recovery import find_own_tip, select_epochs
+from sequencer.replica.relays.accuser import Accuser
+from sequencer.replica.replay import Replay
+from sequencer.replica.services import Services
+from sequencer.replica.signing_guard import SigningGuard
+from sequencer.replica.snapshot_schedule import SnapshotSchedule
+
+
+class EpochComponents:
+    """The lanes, consensus, delivery and certification of one epoch."""
+
+    @classmethod
+    def at_startup(cls, config: ReplicaConfig, recovery: RecoveredState) -> EpochComponents:
+        """Build the components and the services from the store (R1)."""
+        follower = CommitteeFollower(config.genesis, config.verifier, recovery.epoch_changes, config.trust)
+        replay = Replay(config, recovery, None)
+        head = replay.engine.header
+        committee = replay.engine.committees.get_committee(head.epoch)
+        return cls(config, Services(config, follower, replay.engine, committee), recovery, replay, committee, head)
+
+    def after_snapshot(
+        self, config: ReplicaConfig, recovery: RecoveredState, restored: ExecutionEngine | None
+    ) -> EpochComponents:
+        """Build the components that replace these once a snapshot is installed (R2)."""
+        replay = Replay(config, recovery, restored)
+        head = replay.engine.header
+        committee = replay.engine.committees.get_committee(head.epoch)
+        self.services.rebind(replay.engine, committee)
+        return EpochComponents(config, self.services, recovery, replay, committee, head, self)
+
+    def for_next_epoch(self, config: ReplicaConfig) -> EpochComponents:
+        """Build the next committee's components, from the same state that the store would return (E5)."""
+        own = () if self.index is None else self.lanes.list_unfinalized(self.index)
+        recovery = replace(
+            self._stored_later,
+            snapshot_header=self.engine.header,
+            commitment=self.certifier.certificate,
+            votes=(*self._stored_later.votes, *self.guard.rollback_records),
+            batches=(*own, *self._stored_later.batches),
+        )
+        replay = Replay(config, recovery, self.engine)
+        replay.snapshot_schedule = self.snapshot_schedule
+        committee = self.engine.committees.get_committee(self.engine.header.epoch + 1)
+        self.services.rebind(self.engine, committee)
+        head = self.engine.header.get_base(committee.size)
+        return EpochComponents(config, self.services, recovery, replay, committee, head, self)
+
+    def __init__(
+        self,
+        config: ReplicaConfig,
+        services: Services,
+        recovery: RecoveredState,
+        replay: Replay,
+        committee: Committee,
+        head: BlockHeader,
+        previous: EpochComponents | None = None,
+    ) -> None:
+        """Build the components on top of `head`, taking over the evidence and the view of `previous`."""
+        genesis, epoch, follower = config.genesis, committee.epoch, services.follower
+        self.config, self.services, self.committee = config, services, committee
+        self.engine: ExecutionEngine = replay.engine
+        self.certifier: CommitmentCertifier = replay.certifier
+        self.snapshot_schedule: SnapshotSchedule = replay.snapshot_schedule
+        self.replayed = replay.blocks
+        index, keys = config.find_member(committee)
+        self.index: ValidatorIndex | None = index
+        """This node's index in `committee`, or None if it is not a member."""
+        self.key_mismatch = config.find_key_mismatch(committee)
+        # An observer keeps this key. Shares depend only on the finalized block, so they cannot conflict (H7).
+        self.shares = ShareExchange(committee, index, None if keys is None else keys.decryption_key, head.height)
+        self._redirected_fetches = 0
+
+        # mutant: old_epoch_wal.2
+        self.stored = select_epochs(recovery, lambda each: each == epoch)
+        """The stored records of this epoch."""
+        self._stored_later: RecoveredState = select_epochs(recovery, lambda each: each > epoch)
+        self.unordered = [each for each in recovery.batches if each.header.epoch < epoch and self._is_own(each)]
+        """This validator's batches that earlier epochs ended without ordering (E5)."""
+        own_tip, observer_reason = self._check_vote_log(head, keys)
+        # mutant: signs_in_past_epoch
+        self.is_catching_up = epoch < max(follower.epoch, recovery.vote_log_epoch)
+        """Whether the epoch had already ended when the node entered it. The node then signs nothing (E6)."""
+        if observer_reason is not None or self.is_catching_up:
+            keys = None
+
+        signer = None if keys is None else keys.signer
+        start = self.engine.get_epoch_start(epoch)
+        self.certifier.start_epoch(committee, index, signer, start.height)
+        self.lanes: Lanes = Lanes(
+            genesis.chain_id,
+            committee,
+            genesis.parameters,
+            index,
+            signer if config.is_lane_enabled else None,
+            config.verifier,
+            head.cut,
+            own_tip,
+            config.is_optimistic,
+            has_vote_log=signer is not None,
+            spam=replay.make_spam_window(committee, start.height),
+        )
+        vote_signer = VoteSigner(genesis.chain_id, epoch, signer, self.stored.votes, self.stored.certificates)
+        if previous is not None and previous.committee.epoch == epoch:
+            vote_signer.raise_highest_view(previous.consensus.view)
+        self.start_time_ms = start.time_ms
+        closing_time_ms = start.time_ms + genesis.parameters.epoch_ms
+        finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, replay, head)
+        anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
+        self.consensus: Consensus = Consensus(
+            genesis.chain_id,
+            committee,
+            genesis.parameters,
+            index,
+            vote_signer,
+            config.verifier,
+            self.lanes,
+            anchor,
+        )
+        self.guard: SigningGuard = SigningGuard(
+            config,
+            committee,
+            index,
+            self.engine,
+            self.lanes,
+            vote_signer,
+            self.consensus,
+            self.certifier,
+            recovery.alarm,
+            keys,
+            observer_reason,
+        )
+
+        self.delivery = DeliveryQueue(committee.seed, head, self.lanes)
+        self.l1_certifier = L1Certifier(committee, index)
+        self.epoch_end = EpochEnd(config, committee, follower, self.engine, self.certifier, self.l1_certifier)
+        held = recovery.evidence if previous is None else previous.evidence.held
+        self.evidence: EvidencePool = EvidencePool(
+            genesis, index, config.verifier, held, self.lanes.freeze, follower, epoch, is_verified=previous is not None
+        )
+        add_to_lane = None if self.lanes.own is None else self.lanes.add_item
+        self.accuser = Accuser(self.engine, get_staking_rules(genesis), committee, index, add_to_lane)
+        services.bind(self.engine, committee, index, self.lanes)
+        self.pipeline = ExecutionPipeline(self.engine, self.delivery, services.checks, head, config.verifier)
+        self.guard.start(self.stored.vote_log_epoch, None if previous is None else previous.guard)
+
+    def _find_final_without_certificate(
+        self, recovery: RecoveredState, replay: Replay, head: BlockHeader
+    ) -> BlockHeader:
+        """Return the header from which consensus starts if the store has no finalization of this epoch.
+
+        In a synced range only the last block needs one, and blocks below the snapshot may be pruned (R2, L7).
+        """
+        if recovery.snapshot_header is not None and recovery.snapshot_header.epoch == head.epoch:
+            return recovery.snapshot_header
+        closing = replay.closing or recovery.snapshot_header
+        return self.config.genesis.header if closing is None else closing.get_base(self.committee.size)
+
+    def _is_own(self, batch: Batch) -> bool:
+        try:
+            return (
+                self.config.find_member(self.services.follower.get_committee(batch.header.epoch))[0]
+                == batch.header.lane
+            )
+        except UnknownEpochError:
+            return False
+
+    def _check_vote_log(self, head: BlockHeader, keys: PrivateKeys | None) -> tuple[Tip | None, str | None]:
+        """Return this validator's latest undelivered batch, and the reason why it must not sign, if any (D1, D3)."""
+        if self.index is None or keys is None:
+            return None, self.stored.observer_reason
+        own_tip, reason = find_own_tip(self.index, self.stored, head.cut)
+        public_key = keys.signer.public_key
+        if any(each.kind is RecordKind.ROLLBACK and each.digest == public_key for each in self.stored.votes):
+            reason = ROLLBACK_REASON
+        return own_tip, self.stored.observer_reason or reason
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the node has the proof that its epoch has ended. It may still have blocks of it to execute."""
+        return self.services.follower.epoch > self.committee.epoch
+
+    @property
+    def may_enter_next_epoch(self) -> bool:
+        """Whether the node has finished its epoch and can replace these components (E5)."""
+        return self.epoch_end.is_complete and self.guard.alarm is None and not self.services.installer.is_running
+
+    def list_abandoned(self, committee: Committee) -> list[Batch]:
+        """Return the unordered batches of the validators that are not connected or not in the next committee (E5)."""
+        return [
+            batch
+            for index, validator in enumerate(self.committee.validators)
+            if index != self.index and not (validator.id in self.services.peers and validator.id in committee.indices)
+            for batch in self.lanes.list_unfinalized(index)
+        ]
+
+    def make_membership(self) -> Membership:
+        """Return the current committee and the validators to stay connected to (E6)."""
+        epoch = self.committee.epoch
+        committees = [*map(self.engine.committees.get_committee, range(max(0, epoch - 1), epoch + 2))]
+        if self.services.follower.epoch > epoch + 1:
+            committees.append(self.services.follower.committee)
+        validators = {validator.id: validator for committee in committees for validator in committee.validators}
+        return Membership(self.committee, self.index, tuple(validators[each] for each in sorted(validators)))
+
+    def address(self, effects: list[Effect]) -> list[Effect]:
+        """Replace the index of the peer with its id in the effects of this epoch's components."""
+        return [self._address(each) if isinstance(each, Send | BanPeer) else each for each in effects]
+
+    def _address(self, effect: Send | BanPeer) -> Effect:
+        peer = self.committee.validators[effect.peer].id
+        is_fetch = isinstance(effect, Send) and isinstance(effect.message, GetBatches)
+        if is_fetch and self.has_ended and self.services.peers and peer not in self.services.peers:
+            # The members of an old committee may all be gone, and any peer can serve a finalized batch.
+            self._redirected_fetches += 1
+            peer = sorted(self.services.peers)[self._redirected_fetches % len(self.services.peers)]
+        return effect if peer == effect.peer else replace(effect, peer=peer)
+
+    def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
+        """Return the locally known signatures, possibly unverified, that may conflict with `signed` (X1-X6)."""
+        if signed.kind is SignatureKind.BATCH_HEADER:
+            return self.lanes.find_conflicts(signed)
+        if signed.kind is SignatureKind.COMMITMENT:
+            return self.certifier.find_conflicts(signed)
+        return self.consensus.find_conflicts(signed)

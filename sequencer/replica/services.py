@@ -1,0 +1,92 @@
+"""The components that a replica builds once and keeps across epochs and state sync. They know peers by their ids."""
+
+from __future__ import annotations
+
+from sequencer.execution.atomicity.inbox import read_inbox_position
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.ordering.mempool.mempool import Mempool
+from sequencer.ordering.mempool.screening import ItemScreen
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.host.peer_messages import Hello
+from sequencer.protocol.items.encrypted_bundle import get_block_capacity
+from sequencer.protocol.light.follower import CommitteeFollower
+from sequencer.protocol.primitives import ValidatorId, ValidatorIndex
+from sequencer.protocol.share_allocation import allocate_shares
+from sequencer.replica.attestation.attestation_exchange import AttestationExchange
+from sequencer.replica.clock_skew import ClockSkewEstimator
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.item_checks import ItemChecks
+from sequencer.replica.relays.inbox_relay import InboxRelay
+from sequencer.replica.relays.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
+from sequencer.replica.relays.ranked_inclusion import RankedInclusion
+from sequencer.replica.snapshot_installer import SnapshotInstaller
+from sequencer.replica.sync.block_sync import BlockSync
+from sequencer.replica.sync.epoch_sync import EpochSync
+from sequencer.replica.sync.servers import BlockServer, SnapshotServer
+from sequencer.replica.sync.state_sync import StateSync
+
+
+class Services:
+    """The mempool, the peer table, the relays and the sync clients and servers."""
+
+    def __init__(
+        self, config: ReplicaConfig, follower: CommitteeFollower, engine: ExecutionEngine, committee: Committee
+    ) -> None:
+        """Create the services without a lane. `bind` must be called before they are used."""
+        genesis, size, index = config.genesis, committee.size, config.find_member(committee)[0]
+        self.follower = follower
+        self._has_l1 = genesis.l1 is not None
+        self.mempool = Mempool(genesis.parameters, size, None, engine, None, config.is_gossip_enabled)
+        self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
+        self.checks = ItemChecks(self.mempool.by_bytes, size)
+        self._delivery_inclusion = RankedInclusion(None, size, None, DELIVERY_HEIGHTS_PER_RANK)
+        self._certificate_inclusion = RankedInclusion(None, size, None)
+        max_lag = genesis.parameters.max_delivery_lag
+        self.relay = MessageRelay(engine.outboxes, genesis.item_rules.executor_sets, self._delivery_inclusion, max_lag)
+        self.attestations = AttestationExchange(
+            genesis, config.verifier, bool(config.keys), config.executor, engine, self._certificate_inclusion
+        )
+        executed = read_inbox_position(engine.get_system_value)
+        self.inbox = InboxRelay(genesis.chain_id, committee, config.verifier, executed)
+        self.block_sync = BlockSync(genesis.chain_id, committee, config.verifier, l1=genesis.l1)
+        self.state_sync = StateSync(
+            genesis.chain_id, follower.committee, config.verifier, config.retain_heights, index, follower
+        )
+        self.epoch_sync = EpochSync()
+        self.block_server = BlockServer()
+        self.snapshot_server = SnapshotServer()
+        self.installer = SnapshotInstaller()
+        self.clock_skew = ClockSkewEstimator()
+        self.peers: dict[ValidatorId, Hello | None] = {}
+        """The connected validators, each with its latest HELLO, or None until one arrives."""
+
+    def rebind(self, engine: ExecutionEngine, committee: Committee) -> None:
+        """Forget what belonged to the previous epoch's components. `bind` must follow."""
+        self.relay.rebind(engine.outboxes)
+        self.attestations.rebind(engine)
+        self.checks.release_all()
+        self.block_sync.rebind(committee)
+
+    def bind(self, engine: ExecutionEngine, committee: Committee, index: ValidatorIndex | None, lanes: Lanes) -> None:
+        """Connect the services to an epoch's committee and to this validator's lane in it."""
+        has_lane, size = lanes.own is not None, committee.size
+        add_to_lane = lanes.add_item if has_lane else None
+        encrypted_per_block = get_block_capacity(allocate_shares(committee))
+        self.mempool.rebind(size, index, engine, add_to_lane, encrypted_per_block)
+        self._delivery_inclusion.rebind(index, size, add_to_lane, committee.epoch)
+        add_certificate = lanes.add_certificate if has_lane else None
+        self._certificate_inclusion.rebind(index, size, add_certificate, committee.epoch)
+        self.inbox.rebind(committee, index, add_certificate)
+        self.update_inbox(engine)
+        self.update_block_sync(committee, index)
+
+    def update_inbox(self, engine: ExecutionEngine) -> None:
+        """Tell the inbox relay how many entries have been executed (B4)."""
+        if self._has_l1:
+            self.inbox.on_executed(engine.height, read_inbox_position(engine.get_system_value))
+
+    def update_block_sync(self, committee: Committee, index: ValidatorIndex | None) -> None:
+        """Sync continuously unless this node is a member of `committee` and knows no later epoch (R2, E6)."""
+        self.block_sync.peer_committee = self.follower.committee
+        self.block_sync.set_continuous(index is None or self.follower.epoch > committee.epoch, self.peers)

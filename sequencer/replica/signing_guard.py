@@ -1,0 +1,127 @@
+"""Decide whether a validator may sign, and stop all its components from signing when it may not.
+
+A validator pauses while its store may be an old backup, becomes an observer once that is proved (D3), and stops for
+good when it detects a safety violation (C2, E2).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.ordering.consensus.core import Consensus
+from sequencer.ordering.consensus.rollback import MAX_RESUME_AGE_MS, ROLLBACK_REASON, RollbackDetector
+from sequencer.ordering.consensus.vote_signer import VoteSigner
+from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.committee import Committee
+from sequencer.protocol.host.effects import Broadcast, PersistVote
+from sequencer.protocol.host.peer_messages import Have
+from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.primitives import Epoch, Instant, ValidatorIndex
+from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.certification.certifier import CommitmentCertifier
+from sequencer.replica.config import ReplicaConfig
+
+
+@dataclass(eq=False)
+class SigningGuard:
+    """Controls the signing components of one epoch."""
+
+    _config: ReplicaConfig
+    _committee: Committee
+    _index: ValidatorIndex | None
+    _engine: ExecutionEngine
+    _lanes: Lanes
+    _vote_signer: VoteSigner
+    _consensus: Consensus
+    _certifier: CommitmentCertifier
+    _stored_alarm: str | None
+    keys: PrivateKeys | None
+    """The keys with which this node signs in this epoch, if it does."""
+    observer_reason: str | None
+    rollback_records: tuple[VoteRecord, ...] = ()
+    """The record of a rollback that was detected in this epoch. Later epochs must see it too."""
+
+    def start(self, vote_log_epoch: Epoch, previous: SigningGuard | None) -> None:
+        """Begin to look for signatures that the vote log lacks, continuing from the guard that this one replaces."""
+        self._vote_signer.is_paused = previous is not None and previous._vote_signer.is_paused
+        if self._index is None or not (self._vote_signer.can_sign and self._config.is_rollback_checked):
+            return
+        logged_view = max(self._vote_signer.highest_view, self._consensus.finalized_view)
+        rollback = RollbackDetector(self._committee, self._index, logged_view)
+        if previous is not None and previous._committee.epoch == self._committee.epoch:
+            previous.check_finalized(self._engine.header)  # The snapshot stands for the blocks that it skips.
+            rollback = previous._vote_signer.rollback or rollback
+        elif vote_log_epoch < self._committee.epoch:
+            # The log has no record of this epoch, so nothing in a snapshot of it may be this validator's work.
+            rollback = RollbackDetector(self._committee, self._index, 0)
+            rollback.check_finalized(self._consensus.head, None if self._lanes.own is None else 0)
+        self._vote_signer.rollback = rollback
+        self._pause_until_confirmed(rollback)
+
+    def pause_if_stale(self, now: Instant) -> None:
+        """At startup, withhold votes and proposals until a quorum has been heard if the store may be a backup (D3)."""
+        is_stale = now.wall_ms - self._engine.header.time_ms > MAX_RESUME_AGE_MS
+        self._vote_signer.is_paused = is_stale and self._config.is_rollback_checked
+        if self._vote_signer.rollback is not None:
+            self._pause_until_confirmed(self._vote_signer.rollback)
+
+    def _pause_until_confirmed(self, rollback: RollbackDetector) -> None:
+        self._vote_signer.is_paused &= not rollback.is_lane_confirmed
+        if self._lanes.own is not None:
+            self._lanes.own.is_paused = not rollback.is_lane_confirmed
+
+    def confirm_lane(self, peer: ValidatorIndex, have: Have, now: Instant) -> None:
+        """Let this validator sign once a quorum's HELLOs report no batch that it has forgotten (D3)."""
+        rollback, own = self._vote_signer.rollback, self._lanes.own
+        if rollback is not None and not rollback.is_lane_confirmed:
+            was_paused = self._vote_signer.is_paused
+            rollback.on_have(peer, have, U64_MAX if own is None else own.top.position)
+            self._pause_until_confirmed(rollback)
+            if was_paused and not self._vote_signer.is_paused:
+                self._consensus.recheck(now)
+
+    def check_finalized(self, header: BlockHeader) -> None:
+        """Look for a proposal or batch that this validator has forgotten (D3)."""
+        rollback, own = self._vote_signer.rollback, self._lanes.own
+        if rollback is not None:
+            rollback.check_finalized(header, None if own is None else own.top.position)
+
+    def stop_signing_on_rollback(self) -> tuple[PersistVote, ...]:
+        """Become an observer if the vote log has proved incomplete, and return the effect that records this (D3)."""
+        if self._vote_signer.rollback is None or not self._vote_signer.rollback.is_detected:
+            return ()
+        assert self._index is not None
+        epoch, public_key = self._committee.epoch, self._committee.validators[self._index].public_key
+        record = VoteRecord(RecordKind.ROLLBACK, epoch, 0, public_key)
+        self.rollback_records = (record,)
+        self.observer_reason, self._vote_signer.rollback = ROLLBACK_REASON, None
+        self._stop_signing()
+        unsent = self._consensus.output.effects  # Votes that were cast just before the detection may conflict too.
+        unsent[:] = [effect for effect in unsent if not isinstance(effect, Broadcast)]
+        return (PersistVote(record),)
+
+    @property
+    def alarm(self) -> str | None:
+        """The safety violation that made this node stop signing, if any (C2, E2)."""
+        return self._stored_alarm or self._consensus.alarm or self._certifier.alarm or self._engine.insolvency
+
+    def stop_signing_on_alarm(self) -> None:
+        """Disable signing in every component if any of them has detected a safety violation (C2, E2)."""
+        if self.alarm is not None:
+            self._stop_signing()
+
+    def _stop_signing(self) -> None:
+        self.keys = None
+        self._vote_signer.stop()
+        self._certifier.stop()
+        self._lanes.stop()
+
+    @property
+    def role(self) -> str:
+        """One of "validator", "observer", "executor" and "full"."""
+        if self._index is None:
+            return "full" if self._config.executor is None else "executor"
+        return "validator" if self.observer_reason is None and self.alarm is None else "observer"

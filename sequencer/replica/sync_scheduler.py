@@ -1,0 +1,159 @@
+"""Decide when a node that is behind downloads blocks, and when it downloads a snapshot instead (R2)."""
+
+from __future__ import annotations
+
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host import effects as out
+from sequencer.protocol.light.trust import get_trusting_period_ms
+from sequencer.protocol.primitives import Height, Instant, get_earliest
+from sequencer.replica.epoch_components import EpochComponents
+from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
+from sequencer.replica.sync.state_sync import SnapshotNeed
+
+EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
+"""The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
+TRUST_EXPIRED = (
+    "cannot sync: peers have pruned the next block, and this node's newest committee is too old to vouch for a "
+    "snapshot; set sync.trust in config.toml to what `sequencer light` prints on a node that you trust"
+)
+
+
+class SyncScheduler:
+    """Polls block sync and state sync with the progress of one epoch's components."""
+
+    def __init__(self, epoch: EpochComponents) -> None:
+        self._epoch, self._services = epoch, epoch.services
+        self._snapshot_need = SnapshotNeed.NONE
+        self._missing_headers_since_ms: int | None = None
+        self._blocked_since_ms: int | None = None
+        """The time since which finalized blocks have been waiting for missing headers, batches or shares."""
+        self._inferred_height: Height = 0
+
+    def poll(self, effects: list[out.Effect], now: Instant) -> None:
+        """Request a snapshot or finalized blocks if the node is behind (R2)."""
+        self._update_peer_heights()
+        self._update_blocked_since(now)
+        epoch, services = self._epoch, self._services
+        delivered = self._epoch.pipeline.supplied_height
+        self._update_trust(now)
+        self._snapshot_need = self._find_snapshot_need()
+        effects.extend(services.state_sync.poll(delivered, self._snapshot_need, now))
+        if self._may_sync_blocks:
+            request = services.block_sync.poll(
+                delivered,
+                self._blocked_since_ms,
+                now,
+                epoch.consensus.head.height,
+                epoch.pipeline.lacks_shares,
+            )
+            effects.extend(() if request is None else (request,))
+
+    @property
+    def _may_sync_blocks(self) -> bool:
+        """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
+        epoch, services = self._epoch, self._services
+        if services.follower.is_before_trust:
+            return False
+        is_closed = epoch.pipeline.delivered.is_closing and not epoch.pipeline.lacks_shares
+        return not (is_closed or services.state_sync.is_busy(self._snapshot_need))
+
+    def _update_peer_heights(self) -> None:
+        """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
+        epoch, services = self._epoch, self._services
+        for signers, height in (epoch.consensus.get_finalizers(), epoch.certifier.get_certifiers()):
+            if height > self._inferred_height:
+                self._inferred_height = height
+                for peer in (epoch.committee.validators[signer].id for signer in signers):
+                    if peer in services.peers:
+                        services.block_sync.on_peer_height(peer, height)
+
+    def install_snapshot(self, effects: list[out.Effect], now: Instant) -> None:
+        """Install a downloaded snapshot, or ban its providers if it is invalid (R2).
+
+        This runs last so that the store has handled all other effects before it installs the snapshot.
+        """
+        epoch, services = self._epoch, self._services
+        for fetched in services.state_sync.output.fetched.drain():
+            # Installing rebuilds the components, which would clear an alarm (C2).
+            if fetched.manifest.height <= epoch.pipeline.supplied_height or epoch.guard.alarm is not None:
+                services.state_sync.on_unneeded(now)
+                continue
+            try:
+                effects.append(services.installer.begin(fetched, epoch.config.genesis, epoch.config.vms))
+            except StoreError as error:
+                services.state_sync.on_invalid(fetched, str(error), now)
+        effects.extend(services.state_sync.output.bans.drain())
+
+    def _update_blocked_since(self, now: Instant) -> None:
+        if self._epoch.consensus.is_finalized_chain_complete:
+            self._missing_headers_since_ms = None
+        elif self._missing_headers_since_ms is None:
+            self._missing_headers_since_ms = now.mono_ms
+        self._blocked_since_ms = get_earliest(
+            self._missing_headers_since_ms, self._epoch.delivery.blocked_since_ms, self._get_shares_missing_since()
+        )
+
+    def _get_shares_missing_since(self) -> int | None:
+        """Return since when the next block has lacked shares. With no broadcast to expect, sync is due now (H10)."""
+        epoch = self._epoch
+        since_ms = self._epoch.shares.waiting_since_ms
+        if since_ms is None:
+            return None
+        is_certified = epoch.has_ended or epoch.certifier.certified_height > epoch.engine.height
+        return since_ms - MIN_BLOCKED_MS if epoch.index is None or is_certified else since_ms
+
+    def get_timer(self) -> int | None:
+        """Return the monotonic time in milliseconds at which any kind of sync next needs polling."""
+        services = self._services
+        timer = get_earliest(services.state_sync.get_timer(self._snapshot_need), services.epoch_sync.get_timer())
+        if not self._may_sync_blocks:
+            return timer
+        return get_earliest(timer, services.block_sync.get_timer(self._blocked_since_ms))
+
+    def _update_trust(self, now: Instant) -> None:
+        """Find the first epoch whose snapshots can be believed, by its start and never by peers' claims (E13)."""
+        genesis, trusted = self._epoch.config.genesis, self._services.follower.trusted_change
+        starts = [(self._epoch.committee.epoch, self._epoch.start_time_ms)]
+        if trusted is not None:
+            starts.append((trusted.epoch + 1, trusted.commitment.time_ms))
+        oldest_ms = now.wall_ms - genesis.parameters.epoch_ms - get_trusting_period_ms(genesis)
+        self._services.state_sync.first_trusted_epoch = min(
+            (epoch for epoch, ms in starts if ms > oldest_ms), default=None
+        )
+
+    def _find_snapshot_need(self) -> SnapshotNeed:
+        """Return whether the node should run state sync, and why (R2).
+
+        A node never does so after an alarm. Neither does an executor, because validators' snapshots omit the state of
+        its external rollup (A9). It also needs a committee that it trusts (E13).
+        """
+        if self._services.follower.is_before_trust or self._services.state_sync.first_trusted_epoch is None:
+            return SnapshotNeed.NONE
+        need = self._compute_need()
+        is_disabled = need is not SnapshotNeed.NONE and (
+            self._epoch.config.external_rollups or self._epoch.guard.alarm is not None
+        )
+        return SnapshotNeed.NONE if is_disabled else need
+
+    def _compute_need(self) -> SnapshotNeed:
+        retain_heights = self._epoch.config.retain_heights
+        knows_heights = (
+            self._services.state_sync.has_requested or self._epoch.index is not None
+        )  # A member's peers send it HELLOs.
+        return self._services.block_sync.get_snapshot_need(
+            self._epoch.pipeline.supplied_height, retain_heights, knows_heights
+        )
+
+    def describe(self) -> str | None:
+        """Return the progress or last failure of state sync in readable form, if there is any."""
+        if (
+            self._epoch.config.external_rollups
+            and self._epoch.guard.alarm is None
+            and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED
+        ):
+            return EXECUTOR_TOO_FAR_BEHIND
+        if self._services.follower.is_before_trust:
+            return f"fetching epoch changes up to sync.trust, now at epoch {self._services.follower.epoch}"
+        if self._services.state_sync.first_trusted_epoch is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
+            return TRUST_EXPIRED
+        return self._services.state_sync.describe()
