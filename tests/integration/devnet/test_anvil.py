@@ -29,7 +29,6 @@ from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint, Params
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
-from tests.support.anvil import GUARDED_COUNTER, find_anvils
 from tests.support.core.evm import EvmHarness, sign
 from tests.support.devnet import start_devnet
 from tests.support.node_cluster import NodeCluster
@@ -39,6 +38,8 @@ KEYS = [derive_key(index) for index in range(10)]
 ALICE, BOB = KEYS[:2]
 GAS = 100_000
 _T = TypeVar("_T")
+GUARDED_COUNTER = bytes.fromhex("60128060095f395ff3" + "34600e575f546001015f550000005b5f5ffd")
+"""Initcode of a contract that increments slot 0, but reverts if it receives ether."""
 
 
 @pytest.fixture(autouse=True)
@@ -500,3 +501,13 @@ def count_alive(processes: Sequence[psutil.Process]) -> int:
         with suppress(psutil.NoSuchProcess):
             count += process.status() != psutil.STATUS_ZOMBIE
     return count
+
+
+def find_anvils(parent: psutil.Process) -> list[psutil.Process]:
+    """Return the live anvil processes below a process."""
+    anvils = []
+    for child in parent.children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            if child.name() == "anvil" and child.status() != psutil.STATUS_ZOMBIE:
+                anvils.append(child)
+    return anvils

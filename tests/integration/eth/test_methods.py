@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import re
+import tarfile
+from functools import cache
 from typing import Any
 
 import pytest
 import trio
+import yaml
+from jsonschema import Draft201909Validator
 
 from sequencer.api.encoding import to_json
 from sequencer.node.rpc.eth import filters, logs
@@ -15,9 +19,8 @@ from sequencer.protocol.ethereum.block import BASE_FEE, Header
 from sequencer.protocol.ethereum.state import read_head
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
-from tests.support.eth_schemas import load_result_validators
 from tests.support.repository import ROOT
-from tests.support.tools import needs_shared
+from tests.support.tools import SHARED, needs_shared
 
 ONE, TWO = (1).to_bytes(32), (2).to_bytes(32)
 
@@ -275,3 +278,21 @@ async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkey
         response = await node.ask(*query)
         assert not response.get("result"), query
         assert response.get("error", {}).get("code") != -32603
+
+
+@cache
+def load_result_validators() -> dict[str, Draft201909Validator]:
+    """Return a validator for the result of each method that the standard defines."""
+    schemas: dict[str, Any] = {}
+    methods: list[Any] = []
+    with tarfile.open(SHARED / "evm" / "data" / "execution-apis-schemas.tar.xz") as archive:
+        for member in archive:
+            if (file := archive.extractfile(member)) is None:
+                continue
+            content = yaml.safe_load(file)
+            if "/schemas/" in member.name:
+                schemas |= content
+            else:
+                methods += content
+    components = {"components": {"schemas": schemas}}
+    return {method["name"]: Draft201909Validator(method["result"]["schema"] | components) for method in methods}

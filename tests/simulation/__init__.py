@@ -1,1 +1,0 @@
-"""Tests that run whole replicas in the simulator, and tests that the invariant checkers detect violations."""

@@ -1,1 +1,0 @@
-"""Test one part at a time."""

@@ -1,1 +1,0 @@
-"""Check that the tables, examples and references in the documents match the code."""
