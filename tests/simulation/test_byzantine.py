@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pkgutil
 import random
+from importlib import import_module
 
 import pytest
 
 from sequencer.cli.main import main
 from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_channel
 from sequencer.testing import byzantine
+from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.simulation import byzantine as simulated_byzantine
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
@@ -18,18 +20,15 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
-SUPPORT_MODULES = {"behaviour", "adversary", "core", "host", "node", "registry"}
 COLLUSION = ("equivocating_leader", "conflicting_voter")
 
 
-def test_each_behaviour_has_a_module_of_the_same_name() -> None:
-    shared = {module.name for module in pkgutil.iter_modules(byzantine.__path__)} - SUPPORT_MODULES
-    simulated = {module.name for module in pkgutil.iter_modules(simulated_byzantine.__path__)} - SUPPORT_MODULES
-    assert shared == set(VALIDATOR_BEHAVIOURS)
-    # The simulator colludes through `conflicting_voter`, and a sandwich violates no invariant.
-    assert shared | simulated == {*BEHAVIOURS, "echoing_voter", "sandwiching_validator"}
-    for name, behaviour in (BEHAVIOURS | VALIDATOR_BEHAVIOURS).items():
-        assert behaviour.__module__.endswith(f".byzantine.{name}")
+def test_every_behaviour_is_registered() -> None:
+    for package in (byzantine, simulated_byzantine):
+        for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
+            for each in vars(import_module(module.name)).values():
+                if isinstance(each, type) and issubclass(each, Behaviour) and each.name != Behaviour.name:
+                    assert (BEHAVIOURS | VALIDATOR_BEHAVIOURS)[each.name] is each
 
 
 @pytest.mark.parametrize("name", BEHAVIOURS)

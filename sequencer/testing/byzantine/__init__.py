@@ -5,5 +5,5 @@ behaviour can drop, alter or invent messages. It can sign only with the validato
 peer because connections are authenticated.
 
 `behaviour` defines the base classes, and `host` defines what they need from the node that runs them. `core` is the host
-of a real node, and `registry` lists the behaviours. Every other module is one behaviour.
+of a real node, and `registry` lists the behaviours. The other modules define them.
 """

@@ -37,6 +37,8 @@ class Behaviour:
     """Whether it acts only when an epoch ends."""
     needs_encrypted = False
     """Whether it acts only on blocks with encrypted bundles."""
+    is_simulated = True
+    """Whether the simulator offers it. A devnet offers every behaviour of this package."""
     is_member_only = True
     """If false, it also acts outside the committee and sees the messages of other epochs."""
 

@@ -74,6 +74,7 @@ class SandwichingValidator(Behaviour):
     """Puts its purchase, the victim's bundle and its sale into its own lane. It fires once for each attempt."""
 
     name = "sandwiching_validator"
+    is_simulated = False  # A sandwich violates no invariant.
 
     def on_epoch(self) -> None:
         self._seen: dict[Digest, None] = BoundedDict()

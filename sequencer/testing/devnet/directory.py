@@ -24,11 +24,12 @@ import msgspec
 from p2p.addresses import MAX_PORT, is_peer_id
 from p2p.sockets import describe_owner
 from sequencer.api.keys import write_key
-from sequencer.node.home.config import NodeConfig, P2pConfig
+from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, get_p2p_addresses, read_home, write_config, write_home
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.testing.devnet.behaviours import parse_behaviours
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.executors import get_executor_rollups
@@ -267,3 +268,30 @@ def _read_homes(directory: Path, prefix: str) -> list[Home]:
     paths = [path.parent for path in directory.glob(f"{prefix}*/{GENESIS_FILE}")]
     numbers = {int(path.name.removeprefix(prefix)): path for path in paths if path.name[len(prefix) :].isdecimal()}
     return [read_home(numbers[number]) for number in sorted(numbers)]
+
+
+def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict[str, object]]:
+    """Parse `NAME=BEHAVIOUR[,BEHAVIOUR...]` entries, and return the settings of each named node by their paths.
+
+    Raises:
+        LocalError: A node is unknown, or a behaviour does not exist for the node's role.
+    """
+    validators, executors = [validator.name for validator in genesis.validators], get_executor_rollups(genesis)
+    chosen: dict[str, tuple[str, ...]] = {}
+    for entry in entries:
+        name, _, listed = entry.partition("=")
+        if name not in validators and name not in executors:
+            raise LocalError(f"--misbehave {entry}: unknown node; choose from {', '.join([*validators, *executors])}")
+        allowed = VALIDATOR_BEHAVIOURS if name in validators else BEHAVIOURS
+        behaviours = listed.split(",")
+        if not set(behaviours) <= set(allowed):
+            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(allowed)}")
+        chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *behaviours)))
+    settings: dict[str, dict[str, object]] = {}
+    for name, names in chosen.items():
+        if name in validators:
+            accomplices = tuple(other for other in validators if other in chosen and other != name)
+            settings[name] = {"devnet.behaviours": names, "devnet.accomplices": accomplices}
+        else:
+            settings[name] = {"executor.behaviour": names[0]}
+    return settings

@@ -41,9 +41,8 @@ from sequencer.testing.devnet.genesis.executors import (
     generate_executors,
     make_default_executors,
 )
-from sequencer.testing.devnet.genesis.parameters import override_parameters
+from sequencer.testing.devnet.genesis.overrides import override_parameters, read_state_files
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
-from sequencer.testing.devnet.genesis.state_files import read_state_files
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import load_vm
 from sequencer.vm.registry import BUILTIN_VMS

@@ -1,4 +1,4 @@
-"""The catalogue of Byzantine behaviours, and their random assignment to the Byzantine validators of a run."""
+"""Assign random behaviours to the Byzantine validators of a run."""
 
 from __future__ import annotations
 
@@ -7,65 +7,26 @@ import random
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.closing_withholder import ClosingWithholder
-from sequencer.testing.byzantine.conflicting_voter import ConflictingVoter
-from sequencer.testing.byzantine.epoch_forger import EpochForger
 from sequencer.testing.byzantine.flooding_peer import FloodingPeer
-from sequencer.testing.byzantine.forging_certifier import ForgingCertifier
-from sequencer.testing.byzantine.forging_server import ForgingServer
-from sequencer.testing.byzantine.lanes.false_have import FalseHave
-from sequencer.testing.byzantine.lanes.forking_lane import ForkingLane
-from sequencer.testing.byzantine.lanes.unscreened_lane import UnscreenedLane
-from sequencer.testing.byzantine.lanes.withholding_lane import WithholdingLane
-from sequencer.testing.byzantine.leaders.boundary_leader import BoundaryLeader
-from sequencer.testing.byzantine.leaders.censoring_leader import CensoringLeader
-from sequencer.testing.byzantine.leaders.equivocating_leader import EquivocatingLeader
-from sequencer.testing.byzantine.leaders.late_proposer import LateProposer
-from sequencer.testing.byzantine.leaders.out_of_turn_proposer import OutOfTurnProposer
-from sequencer.testing.byzantine.leaders.silent_leader import SilentLeader
-from sequencer.testing.byzantine.leaders.timestamp_manipulator import TimestampManipulator
-from sequencer.testing.byzantine.leaders.wrong_parent_leader import WrongParentLeader
-from sequencer.testing.byzantine.selective_finalizer import SelectiveFinalizer
-from sequencer.testing.byzantine.shares.false_shares import FalseShares
-from sequencer.testing.byzantine.shares.flooding_shares import FloodingShares
-from sequencer.testing.byzantine.shares.forging_share_server import ForgingShareServer
-from sequencer.testing.byzantine.shares.withheld_shares import WithheldShares
-from sequencer.testing.byzantine.stale_replayer import StaleReplayer
+from sequencer.testing.byzantine.leaders import (
+    TimestampManipulator,
+)
+from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
 
+_SIMULATOR_ONLY: dict[type[Behaviour], list[type[Behaviour]]] = {
+    FloodingPeer: [SlowReader],
+    TimestampManipulator: [Twins],
+}
+"""The behaviours that need a simulated disk or network, each under the one that precedes it in `BEHAVIOURS`."""
 BEHAVIOURS: dict[str, type[Behaviour]] = {
     behaviour.name: behaviour
-    for behaviour in (
-        EquivocatingLeader,
-        ConflictingVoter,
-        SilentLeader,
-        LateProposer,
-        SelectiveFinalizer,
-        WithholdingLane,
-        ForkingLane,
-        FalseHave,
-        StaleReplayer,
-        ForgingCertifier,
-        CensoringLeader,
-        FloodingPeer,
-        SlowReader,
-        ForgingServer,
-        TimestampManipulator,
-        Twins,
-        WrongParentLeader,
-        OutOfTurnProposer,
-        BoundaryLeader,
-        ClosingWithholder,
-        EpochForger,
-        FalseShares,
-        WithheldShares,
-        ForgingShareServer,
-        FloodingShares,
-        UnscreenedLane,
-    )
+    for shared in VALIDATOR_BEHAVIOURS.values()
+    if shared.is_simulated
+    for behaviour in (shared, *_SIMULATOR_ONLY.get(shared, ()))
 }
-"""Every behaviour by its command-line name. Reordering the entries changes the behaviours that each seed draws."""
+"""Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
 """A small limit prevents behaviours from masking each other."""
 

@@ -1,12 +1,14 @@
-"""Read the `--genesis-state ROLLUP=FILE` option, which adds entries to the initial state of a rollup.
+"""Apply the options that override parts of a new genesis.
 
-The file is a JSON object. Each value is an unsigned integer or a string of 0x-prefixed hex digits.
+`--param NAME=VALUE` sets a protocol parameter. `--genesis-state ROLLUP=FILE` adds entries to the initial state of a
+rollup. The file is a JSON object, in which each value is an unsigned integer or a string of 0x-prefixed hex digits.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from difflib import get_close_matches
 from pathlib import Path
 
 import msgspec
@@ -15,10 +17,30 @@ from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import is_valid_key
+from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, StateValue
 
 MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")
+
+
+def override_parameters(parameters: Parameters, entries: Sequence[str]) -> Parameters:
+    """Apply `NAME=VALUE` entries. Raise `LocalError` for an unknown name or a value outside its range."""
+    fields = {field.name: field.type for field in msgspec.structs.fields(Parameters)}
+    changes = {}
+    for entry in entries:
+        name, _, value = entry.partition("=")
+        if name not in fields:
+            close = get_close_matches(name, fields, 1)
+            remedy = f"did you mean {close[0]}?" if close else f"choose from {', '.join(fields)}"
+            raise LocalError(f"--param {entry}: unknown parameter; {remedy}")
+        try:
+            changes[name] = msgspec.convert(value, fields[name], strict=False)
+        except msgspec.ValidationError as error:
+            raise LocalError(f"--param {entry}: {error}") from None
+    changed = msgspec.structs.replace(parameters, **changes)
+    changed.verify("--param")
+    return changed
 
 
 def read_state_files(entries: Sequence[str], rollups: Collection[str]) -> dict[str, dict[str, StateValue]]:

@@ -1,1 +1,0 @@
-"""TODO: describe this package."""
