@@ -24,7 +24,7 @@ services:
     command:
       - |
         test -e net/genesis.bin || sequencer init --home net --validators a=a:21000,b=b:21000,c=c:21000,d=d:21000
-        for name in a b c d; do sequencer config set --home net/$$name rpc.listen 0.0.0.0:21003; done
+        for name in a b c d; do sequencer node config set --home net/$$name rpc.listen 0.0.0.0:21003; done
   a:
     <<: *validator
     command: node --home net/a

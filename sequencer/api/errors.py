@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Mapping
 from typing import Literal, NotRequired, TypedDict
 
@@ -176,3 +177,57 @@ def explain_decryption_abort(reason: str) -> str:
         return "Its ciphertext was invalid. Check the program that encrypted it, and sign and send it again."
     remedy = _PLAINTEXT_REMEDIES.get(detail, "Correct the plaintext")
     return f"The plaintext is now public but was not admitted ({detail}). {remedy}, and sign and send it again."
+
+
+_ABORTS = {
+    "CONTENDED": "The bundle would have had to wait, but it sets no_wait or its keys are unknown.",
+    "DEP": "The dependency {} did not commit.",
+    "DEPOSIT_UNFUNDED": "The bundle had to wait, but its payer cannot cover the deposit; use `sequencer account pay`.",
+    "RESERVE": "The executors of {} certified a burn of more than their rollup holds.",
+    "STATE_FULL": "The network's state has reached max_state_bytes. Delete entries before adding new ones.",
+    "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add.",
+    "SUSPENDED": "{} is suspended after missing a deadline.",
+    "TIMEOUT": "{} gave no valid verdict by the deadline.",
+}
+_FAILURES = {
+    "ABOVE_MAXIMUM": "the sum exceeds the maximum",
+    "ACCESS": "the leg did not declare that access to the key",
+    "BELOW_MINIMUM": "the sum is below the minimum",
+    "CONDITION": "the condition is false",
+    "HALT": "the transaction ran out of gas or halted",
+    "INSUFFICIENT": "the balance is too low",
+    "NO_BRIDGE": "the rollup has no bridge to an L1",
+    "REVERT": "the transaction reverted",
+    "REVERTED": "the transaction reverted",
+    "SLIPPAGE": "the swap's output is below its minimum",
+    "TOO_LOW": "the amount is too low",
+    "UNTAKEN_MESSAGE": "no later leg took its message",
+}
+
+
+def explain_abort(reason: str) -> str:
+    """Turn an abort reason such as `NO:beta:TOO_LOW@legs[1].conditions[0]` into a sentence."""
+    code, _, detail = reason.partition(":")
+    if code == "NO":
+        rollup, _, failure = detail.partition(":")
+        return f"{rollup} refused {describe_failure(failure)}."
+    if code in ("WRONG_RECIPIENTS", "BAD_CIPHERTEXT", "BAD_PLAINTEXT"):
+        return explain_decryption_abort(reason)
+    return _ABORTS[code].format(detail) if code in _ABORTS else f"The bundle failed: {describe_code(reason)}."
+
+
+def describe_failure(failure: str) -> str:
+    """Turn a verdict's reason such as `REVERT@legs[1]` into "leg 1: the transaction reverted"."""
+    code, _, path = failure.partition("@")
+    return f"{describe_path(path)}: {describe_code(code)}"
+
+
+def describe_code(code: str) -> str:
+    """Return a code in words. Plug-ins and executors may use any code, so unknown ones are spelled out."""
+    return _FAILURES.get(code) or code.lower().replace("_", " ")
+
+
+def describe_path(path: str) -> str:
+    """Turn a path such as `legs[1].conditions[0]` into "condition 0 of leg 1"."""
+    parts = re.findall(r"(\w+)s\[(\d+)\]", path.replace("entries", "entrys"))
+    return " of ".join(map(" ".join, reversed(parts))) or path or "the bundle"

@@ -1,38 +1,71 @@
-"""The `balance` and `faucet` commands, which inspect and fund an account."""
+"""The `account` commands, which manage keys and show, fund and spend balances.
+
+An address of 40 hex digits selects the EVM rollups, which `evm` handles. Every other account is an Ed25519 key.
+"""
 
 from __future__ import annotations
 
+import re
+import secrets
+import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
-from typer import Argument, Option
+from typer import Argument, Option, Typer
 
-from sequencer.cli.common import JsonFlag, PassphraseFile, RpcUrl, reject_options
-from sequencer.cli.evm import fetch_ether_balances, request_ether
+from sequencer.api.keys import MAX_PASSPHRASE_BYTES, read_passphrase
+from sequencer.cli import evm, keyring
+from sequencer.cli.bundle import (
+    FILE_OPTIONS,
+    AbortIfContended,
+    Channel,
+    Sender,
+    SequenceNumber,
+    Wait,
+    make_draft,
+    submit_draft,
+)
+from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, SectionedCommand, reject_options
 from sequencer.cli.keyring import is_ethereum_address
-from sequencer.cli.output import print_result
+from sequencer.cli.output import print_diagnostic, print_json, print_result
 
 if TYPE_CHECKING:
     from sequencer.cli.wallet import Wallet
 
 AccountName = Annotated[str, Argument(metavar="ACCOUNT", help="Address, key name, key file or devnet account.")]
+KeyName = Annotated[str, Argument(metavar="NAME", help="Name to use with --from and --to.")]
+Recipient = Annotated[str, Option(metavar="ACCOUNT", help="Address (0x...), key name or devnet account.")]
+
+app = Typer(
+    help="Show, fund and spend balances, and manage keys.\n\n"
+    f"Keys are stored in ~/.sequencer/keys, or in ${keyring.KEYRING_VARIABLE}. They are not Ethereum keys."
+)
 
 
+@app.command()
 def balance(
     account: AccountName,
-    asset: Annotated[str | None, Option(metavar="NAME", help="Also show the balance of this asset.")] = None,
-    rollup: Annotated[str, Option(metavar="NAME", help="Rollup that holds the asset.")] = "alpha",
+    asset: Annotated[str | None, Option(metavar="NAME", help="Asset, or the address of an ERC-20 token.")] = None,
+    rollup: Annotated[str | None, Option(metavar="NAME", help="Defaults to alpha, or to every EVM rollup.")] = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show an account's fee balance, or the wei of an Ethereum address on each EVM rollup."""
+    """Show an account's balances.
+
+    An Ethereum address has wei, or the token that --asset names. Any other account has a fee balance and assets.
+    """
     if is_ethereum_address(account):
-        reject_options("cannot be used with an Ethereum address", asset=asset)
-        print_result({"address": account, **fetch_ether_balances(url, bytes.fromhex(account[2:]))}, as_json)
+        print_result(
+            {"address": account, **evm.fetch_balances(url, bytes.fromhex(account[2:]), rollup, asset)}, as_json
+        )
         return
     from sequencer.api import methods
     from sequencer.cli.wallet import run_with_wallet
     from sequencer.vm.builtin.transfer import make_balance_key
+
+    rollup = rollup or "alpha"
 
     async def query(wallet: Wallet) -> dict[str, object]:
         address = wallet.get_address(account)
@@ -46,6 +79,7 @@ def balance(
     print_result(run_with_wallet(url, (), passphrase_file, query), as_json)
 
 
+@app.command()
 def faucet(
     account: AccountName,
     assets: Annotated[bool, Option(help="Also send every asset on every rollup that has balances.")] = True,
@@ -53,9 +87,12 @@ def faucet(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Give an account a fee balance and assets on a devnet, or an Ethereum address 100 ether on each EVM rollup."""
+    """Fund an account on a devnet.
+
+    An Ethereum address gets 100 ether on each EVM rollup. Any other account gets a fee balance and assets.
+    """
     if is_ethereum_address(account):
-        print_result({"address": account, **request_ether(url, bytes.fromhex(account[2:]))}, as_json)
+        print_result({"address": account, **evm.request_ether(url, bytes.fromhex(account[2:]))}, as_json)
         return
     from sequencer.cli.wallet import run_with_wallet
     from sequencer.sdk.faucet import ASSET_AMOUNT, request_funds
@@ -66,3 +103,131 @@ def faucet(
         return {"address": "0x" + address.hex(), **{name: str(amount) for name, amount in sent.items()}}
 
     print_result(run_with_wallet(url, (), passphrase_file, fund), as_json)
+
+
+@app.command(cls=SectionedCommand)
+def send(
+    to: Recipient,
+    amount: Annotated[str, Option(metavar="N", help="Amount. On an EVM rollup it may have a unit, as in 1.5ether.")],
+    asset: Annotated[
+        str | None,
+        Option(metavar="NAME", help="Asset or ERC-20 address. Defaults to gold, or to ether on an EVM rollup."),
+    ] = None,
+    rollup: Annotated[
+        str | None,
+        Option(metavar="NAME", help="Defaults to alpha, or to the first EVM rollup for an Ethereum address."),
+    ] = None,
+    private_key: evm.PrivateKey = None,
+    sender: Annotated[
+        str | None,
+        Option("--from", metavar="ACCOUNT", help="Key or devnet account that pays.", rich_help_panel=FILE_OPTIONS),
+    ] = None,
+    no_wait: AbortIfContended = False,
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Transfer ether, a token or an asset."""
+    if is_ethereum_address(to):
+        unused = {"from": sender, "abort_if_contended": no_wait or None, "no_wait": None if wait else True}
+        reject_options("cannot be used with an Ethereum address", channel=channel or None, sequence=sequence, **unused)
+        evm.transfer(url, evm.require_key(private_key), rollup, bytes.fromhex(to[2:]), amount, asset, as_json)
+        return
+    if sender is None:
+        raise CommandError("pass --from, the account that pays, or an Ethereum address as --to")
+    if not re.fullmatch("[1-9][0-9]{0,19}", amount):
+        raise CommandError(f"--amount: expected a positive whole number, not {amount!r}")
+    operation = {"name": "transfer", "arguments": ["gold" if asset is None else asset, {"account": to}, amount]}
+    draft = make_draft(sender, rollup or "alpha", operation, channel, sequence) | {"no_wait": no_wait}
+    print_outcome(submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+@app.command()
+def pay(
+    sender: Sender,
+    to: Recipient,
+    amount: Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")],
+    channel: Channel = 0,
+    sequence: SequenceNumber = None,
+    wait: Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Transfer fee balance, which an account needs to send transactions."""
+    operation = {"name": "pay", "arguments": [{"account": to}, str(amount)]}
+    draft = make_draft(sender, "system", operation, channel, sequence)
+    print_outcome(submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
+
+
+@app.command()
+def new(name: KeyName, passphrase_file: PassphraseFile = None, as_json: JsonFlag = False) -> None:
+    """Generate a key. A passphrase encrypts it."""
+    _store(name, secrets.token_bytes(32), read_passphrase(passphrase_file), as_json)
+
+
+@app.command("import")
+def import_key(
+    name: KeyName,
+    file: Annotated[Path | None, Argument(metavar="[FILE]", help="A PKCS#8 PEM file.")] = None,
+    passphrase_file: PassphraseFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Import a key file, or a private key in hex from standard input."""
+    passphrase = read_passphrase(passphrase_file)
+    _store(name, _read_hex_seed() if file is None else keyring.unlock(file, passphrase), passphrase, as_json)
+
+
+@app.command("list")
+def list_keys(passphrase_file: PassphraseFile = None, as_json: JsonFlag = False) -> None:
+    """List the names and addresses of all keys."""
+    passphrase = read_passphrase(passphrase_file)
+    keys = [_describe(name, passphrase) for name in keyring.list_names()]
+    if as_json:
+        print_json({"keys": keys})
+    elif keys:
+        print_result({key["name"]: key["address"] for key in keys})
+    else:
+        print_diagnostic(f"{keyring.get_directory()} has no keys; create one with `sequencer account new NAME`")
+
+
+@app.command()
+def show(
+    name: Annotated[str, Argument(metavar="KEY", help="Key name or key file.")],
+    address: Annotated[bool, Option("--address", "-a", help="Print only the address.")] = False,
+    passphrase_file: PassphraseFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show a key's address and file."""
+    key = _describe(name, read_passphrase(passphrase_file))
+    if address and not as_json:
+        print(key["address"])
+    else:
+        print_result(key, as_json)
+
+
+def _describe(name: str, passphrase: bytes | None) -> dict[str, str]:
+    path = keyring.find_key_file(name)
+    if path is None:
+        raise CommandError(f"{name!r} is neither a key file nor in `sequencer account list`", "unknown_key")
+    return {"name": name, "address": "0x" + keyring.resolve_address(name, passphrase).hex(), "file": str(path)}
+
+
+def _store(name: str, seed: bytes, passphrase: bytes | None, as_json: bool) -> None:
+    if passphrase is None and sys.stdin.isatty():
+        passphrase = keyring.prompt_secret("New passphrase (empty for none): ") or None
+        if passphrase and (len(passphrase) > MAX_PASSPHRASE_BYTES or passphrase != keyring.prompt_secret("Repeat: ")):
+            raise CommandError(f"enter the same passphrase of at most {MAX_PASSPHRASE_BYTES} bytes twice")
+    keyring.add_key(name, seed, passphrase)
+    print_result({**_describe(name, passphrase), "encrypted": passphrase is not None}, as_json)
+
+
+def _read_hex_seed() -> bytes:
+    text = keyring.prompt_secret("Private key: ") if sys.stdin.isatty() else sys.stdin.buffer.read(256)
+    match = re.fullmatch(rb"(?:0x)?([0-9a-fA-F]{64})", text.strip())
+    if match is None:
+        raise CommandError("standard input: expected a private key of 64 hex digits; or pass FILE", "invalid_key")
+    return bytes.fromhex(match[1].decode())

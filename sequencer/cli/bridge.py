@@ -13,13 +13,22 @@ import typer
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
-from sequencer.cli.evm import parse_key
+from sequencer.cli import bundle
+from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.common import (
+    CommandError,
+    JsonFlag,
+    PassphraseFile,
+    RpcUrl,
+    find_devnet,
+    read_file,
+    resolve_url,
+)
+from sequencer.cli.evm import parse_address, parse_key
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import Trust
-from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+from sequencer.cli.output import print_diagnostic, print_json, print_line
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.devnet.ready import read_published
 
 if TYPE_CHECKING:
     from sequencer.protocol.results.claims import ClaimProof
@@ -45,7 +54,7 @@ Payee = Annotated[str | None, Option("--to", metavar="ADDRESS", help="L1 address
 Wait = Annotated[float, Option(metavar="SECONDS", min=0, help="How long to wait before reporting `pending`.")]
 _AMOUNT_HELP = "As for cast, such as 1.5ether or 20gwei."
 
-app = typer.Typer(help="Move ether to and from the L1, force transactions, and exit.", rich_markup_mode=None)
+app = typer.Typer(help="Move ether to and from the L1, and force transactions.")
 
 
 @app.command()
@@ -98,6 +107,7 @@ def withdraw(
         str | None, Option("--from", metavar="ACCOUNT", help="Key or devnet account. An EVM rollup uses --private-key.")
     ] = None,
     to: Payee = None,
+    collect: Annotated[bool, Option(help="With --no-collect, stop after the step on the rollup.")] = True,
     wait: Wait = 60,
     private_key: PrivateKey = None,
     passphrase_file: PassphraseFile = None,
@@ -116,9 +126,11 @@ def withdraw(
 
     if (rollup is None) != (amount is None):
         raise CommandError("pass both ROLLUP and AMOUNT, or neither")
+    if rollup is None and not collect:
+        raise CommandError("--no-collect needs ROLLUP and AMOUNT")
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        key = _choose_key(bridge, private_key)
+        key = _choose_key(bridge, private_key) if collect or owner is None or to is None else b""
         payee = _choose_payee(to, key)
         if rollup is not None and amount is not None:
             if (owner is None) != bool(bridge.client.genesis.get_rollup_by_name(rollup).chain_id):
@@ -129,6 +141,8 @@ def withdraw(
             signer = key if owner is None else wallet.accounts[owner]
             height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount))
             print_diagnostic(f"withdrawn at height {height}; `bridge withdraw --to 0x{payee.hex()}` resumes from here")
+            if not collect:
+                return {"status": "pending", "height": height}
             try:
                 await bridge.wait_until_anchored(height, wait)
             except L1Error as error:
@@ -181,6 +195,24 @@ def force(
         return await _follow_entry(bridge, record, wait)
 
     _run(run, url, l1, genesis, as_json, trust)
+
+
+@app.command()
+def set_exit(
+    sender: bundle.Sender,
+    to: Annotated[str, Option(metavar="ADDRESS", help="Ethereum address (0x...) on the L1.")],
+    channel: bundle.Channel = 0,
+    sequence: bundle.SequenceNumber = None,
+    wait: bundle.Wait = True,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Name the L1 address that can claim the account's ether if the network stops."""
+    draft = bundle.make_draft(
+        sender, "system", {"name": "set_exit", "arguments": ["0x" + parse_address("--to", to).hex()]}, channel, sequence
+    )
+    print_outcome(bundle.submit_draft(url, draft, [sender], passphrase_file, wait), as_json)
 
 
 @app.command()
@@ -353,14 +385,7 @@ def _choose_key(bridge: Bridge, text: str | None) -> bytes:
 def _choose_payee(text: str | None, key: bytes) -> bytes:
     from sequencer.protocol.ethereum.transaction import get_address
 
-    return get_address(key) if text is None else parse_l1_address("--to", text)
-
-
-def parse_l1_address(name: str, text: str) -> bytes:
-    """Return the 20 bytes of an address, or raise `CommandError`."""
-    if not is_ethereum_address(text):
-        raise CommandError(f"{name}: expected an L1 address, 0x and 40 hex digits")
-    return bytes.fromhex(text[2:])
+    return get_address(key) if text is None else parse_address("--to", text)
 
 
 def _run(
@@ -379,7 +404,7 @@ def _run(
     from sequencer.sdk.bridge import Bridge, L1Client
     from sequencer.sdk.client import Client
 
-    ready: dict[str, Any] = read_published() or {}
+    ready: dict[str, Any] = find_devnet()
     nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
     is_devnet = bool(nodes) and url is None
     genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)
@@ -396,7 +421,4 @@ def _run(
                 await client.fetch_genesis()
             return await action(await Bridge.connect(client, l1))
 
-    result = trio.run(run)
-    print_result(result, as_json)
-    if result.get("status") == "aborted":
-        raise typer.Exit(ExitCode.CHECK_FAILED)
+    print_outcome(trio.run(run), as_json)

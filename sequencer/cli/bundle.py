@@ -1,7 +1,7 @@
-"""The `tx` and `bundle` commands, which send and inspect transactions.
+"""The `bundle` commands, which send and inspect transactions whose legs all take effect or all abort.
 
-A bundle is a transaction whose legs, each on one rollup, all take effect or all abort. Users describe one with a draft:
-JSON that uses account names and omits the fields that the wallet can fill in.
+A bundle of Ethereum transactions is written as `--leg` options, which `evm` handles. Any other bundle is a draft: JSON
+that uses account names and omits the fields that `wallet` can fill in.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs
+from sequencer.cli import data, evm
+from sequencer.cli.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs, print_outcome
 from sequencer.cli.common import (
     BundleId,
     CommandError,
@@ -21,11 +22,12 @@ from sequencer.cli.common import (
     JsonFlag,
     PassphraseFile,
     RpcUrl,
+    SectionedCommand,
     call_node,
     read_file,
+    reject_options,
     require_known,
 )
-from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
 
 MAX_DRAFT_BYTES = 1 << 20
 WAIT_SECONDS = 30
+FILE_OPTIONS = "Options for other rollups"
 EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
   {"rollup": "alpha", "signer": "alice",
@@ -44,167 +47,140 @@ EXAMPLE_DRAFT = """\
    "operations": [{"name": "transfer", "arguments": ["silver", "alice", 9]}]}]}
 """
 
-DraftFile = Annotated[Path, Argument(metavar="FILE", help="The bundle as JSON.")]
+Source = Annotated[list[str], Argument(metavar="FILE|LEGS...", help="A JSON file, or one --leg for each transaction.")]
+GasLimit = Annotated[
+    int | None,
+    Option(metavar="N", min=0, max=2**64 - 1, help="Gas limit of each leg.", rich_help_panel=evm.EVM_OPTIONS),
+]
 KeyFiles = Annotated[
     list[str] | None,
-    Option("--key", metavar="KEY", help="Key name or key file that signs. Repeatable."),
+    Option("--key", metavar="KEY", help="Key name or key file that signs. Repeatable.", rich_help_panel=FILE_OPTIONS),
 ]
-Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_SECONDS} seconds for the outcome.")]
+Wait = Annotated[bool, Option(help=f"Wait up to {WAIT_SECONDS} seconds for the outcome.", rich_help_panel=FILE_OPTIONS)]
 Sender = Annotated[str, Option("--from", metavar="ACCOUNT", help="Key name, key file or devnet account that pays.")]
-Recipient = Annotated[str, Option(metavar="ACCOUNT", help="Address (0x...), key name or devnet account.")]
-Payee = Annotated[str, Option(metavar="ADDRESS", help="Ethereum address (0x...) on the L1.")]
-Amount = Annotated[int, Option(metavar="N", min=1, help="Amount to transfer.")]
-Channel = Annotated[int, Option(metavar="N", min=0, max=15, help="Which of the sender's sequence counters to use.")]
+Channel = Annotated[
+    int,
+    Option(
+        metavar="N", min=0, max=15, help="Which of the sender's sequence counters to use.", rich_help_panel=FILE_OPTIONS
+    ),
+]
 SequenceNumber = Annotated[
-    int | None, Option(metavar="N", min=0, help="Sequence number. Defaults to the first that is not used or pending.")
+    int | None,
+    Option(
+        metavar="N",
+        min=0,
+        help="Sequence number. Defaults to the first that is not used or pending.",
+        rich_help_panel=FILE_OPTIONS,
+    ),
 ]
 AbortIfContended = Annotated[
-    bool, Option("--abort-if-contended", help="Set `no_wait`: abort instead of queuing behind a pending bundle.")
+    bool,
+    Option(
+        "--abort-if-contended",
+        help="Set `no_wait`: abort instead of queuing behind a pending bundle.",
+        rich_help_panel=FILE_OPTIONS,
+    ),
 ]
 
-tx_app = Typer(help="Transfer an asset or fee balance, or withdraw ether.")
-bundle_app = Typer(help="Send, simulate, trace or cancel a cross-rollup bundle.")
+app = Typer(help="Send, simulate and trace atomic bundles, and publish data.")
+# The parser cannot express an option with a variable number of values, so it passes the legs through as words.
+_LEG_SETTINGS = {"ignore_unknown_options": True}
 
 
-@tx_app.command("send")
-def transfer(
-    sender: Sender,
-    to: Recipient,
-    amount: Amount,
-    asset: Annotated[str, Option(metavar="NAME", help="Asset to transfer.")] = "gold",
-    rollup: Annotated[str, Option(metavar="NAME", help="Rollup to transfer on.")] = "alpha",
-    no_wait: AbortIfContended = False,
-    channel: Channel = 0,
-    sequence: SequenceNumber = None,
-    wait: Wait = True,
-    passphrase_file: PassphraseFile = None,
-    url: RpcUrl = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Transfer an asset between two accounts."""
-    operation = {"name": "transfer", "arguments": [asset, {"account": to}, str(amount)]}
-    draft = _make_draft(sender, rollup, operation, channel, sequence) | {"no_wait": no_wait}
-    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
-
-
-@tx_app.command()
-def pay(
-    sender: Sender,
-    to: Recipient,
-    amount: Amount,
-    channel: Channel = 0,
-    sequence: SequenceNumber = None,
-    wait: Wait = True,
-    passphrase_file: PassphraseFile = None,
-    url: RpcUrl = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Transfer fee balance, which an account needs to send transactions."""
-    operation = {"name": "pay", "arguments": [{"account": to}, str(amount)]}
-    draft = _make_draft(sender, "system", operation, channel, sequence)
-    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
-
-
-@tx_app.command()
-def withdraw(
-    sender: Sender,
-    to: Payee,
-    amount: Annotated[int, Option(metavar="GWEI", min=1, help="Ether to withdraw, in gwei.")],
-    rollup: Annotated[str, Option(metavar="NAME", help="Embedded rollup to withdraw from.")] = "alpha",
-    channel: Channel = 0,
-    sequence: SequenceNumber = None,
-    wait: Wait = True,
-    passphrase_file: PassphraseFile = None,
-    url: RpcUrl = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Withdraw ether to the L1, where it can be claimed once the epoch is anchored."""
-    operation = {"name": "withdraw", "arguments": [_read_payee(to), str(amount)]}
-    draft = _make_draft(sender, rollup, operation, channel, sequence)
-    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
-
-
-@tx_app.command()
-def set_exit(
-    sender: Sender,
-    to: Payee,
-    channel: Channel = 0,
-    sequence: SequenceNumber = None,
-    wait: Wait = True,
-    passphrase_file: PassphraseFile = None,
-    url: RpcUrl = None,
-    as_json: JsonFlag = False,
-) -> None:
-    """Name the L1 address that can claim the account's ether if the network stops."""
-    draft = _make_draft(sender, "system", {"name": "set_exit", "arguments": [_read_payee(to)]}, channel, sequence)
-    print_result(_submit(url, draft, [sender], passphrase_file, wait), as_json)
-
-
-def _read_payee(address: str) -> str:
-    if not is_ethereum_address(address):
-        raise CommandError(f"--to: expected an Ethereum address, 0x and 40 hex digits, not {address!r}")
-    return address.lower()
-
-
-def _make_draft(sender: str, rollup: str, operation: object, channel: int, sequence: int | None) -> dict[str, Any]:
-    leg = {"rollup": rollup, "signer": sender, "operations": [operation]}
-    return {"payer": sender, "channel": channel, "sequence": sequence, "legs": [leg]}
-
-
-@bundle_app.command(epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
+@app.command(cls=SectionedCommand, context_settings=_LEG_SETTINGS, epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
 def send(
-    file: DraftFile,
+    source: Source,
+    private_key: evm.PrivateKey = None,
+    gas_limit: GasLimit = None,
+    payer: Annotated[
+        str | None,
+        Option(
+            metavar="ACCOUNT", help="Key or devnet account that pays for --encrypt.", rich_help_panel=evm.EVM_OPTIONS
+        ),
+    ] = None,
     keys: KeyFiles = None,
-    preflight: Annotated[bool, Option("--preflight", help="Reject the bundle if it would abort now.")] = False,
+    preflight: Annotated[
+        bool, Option("--preflight", help="Reject the bundle if it would abort now.", rich_help_panel=FILE_OPTIONS)
+    ] = False,
     no_wait: AbortIfContended = False,
-    encrypt: EncryptFlag = False,
     wait: Wait = True,
+    encrypt: EncryptFlag = False,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Sign and send a bundle.
+    """Sign and send a bundle. The exit code is 1 after an abort.
 
-    The chain id, sequence number, validity window and access sets are filled in if omitted. An abort is a normal
-    outcome and exits with 0.
+    \b
+    On EVM rollups, each leg is a call or a deployment:
+      --leg ROLLUP TO [SIG [ARGS]...] [--value AMOUNT] [--nonce N]
+      --leg ROLLUP --create CONTRACT [ARGS]... [--value AMOUNT] [--nonce N]
 
-    With --encrypt, `no_wait` defaults to true, and `fee` is the sum of both fees. A remote node also needs --genesis or
-    --trust, so that it cannot choose the keys.
+    ROLLUP is a name or a chain id. TO, SIG and ARGS are those of `cast send`, and SIG may be hex calldata. CONTRACT is
+    a JSON artifact from forge or Hardhat, or an included contract such as Token (name, symbol, holder, supply). Without
+    --gas-limit, a bundle whose simulation aborts is not sent.
+
+    On other rollups, FILE describes the bundle. Its chain id, sequence number, validity window and access sets are
+    filled in if omitted.
+
+    With --encrypt, a remote node needs --genesis or --trust, so that it cannot choose the keys. EVM legs also need
+    --payer and --gas-limit, and a --nonce on each rollup's first leg hides the sender from the node. In a FILE,
+    `no_wait` defaults to true, and `fee` is the sum of both fees.
     """
+    draft = _read_draft(source)
+    if draft is None:
+        reject_options("requires a FILE", key=keys, preflight=preflight or None, abort_if_contended=no_wait or None)
+        reject_options("requires a FILE", no_wait=None if wait else True)
+        if not encrypt:
+            reject_options("requires --encrypt", payer=payer)
+        elif gas_limit is None:
+            raise CommandError("--encrypt needs --gas-limit, because a simulation would reveal the legs")
+        elif payer is None:
+            raise CommandError("--encrypt needs --payer, the sequencer account that pays for the encrypted bundle")
+        legs = evm.parse_legs(source, evm.require_key(private_key), gas_limit)
+        evm.send_legs(url, legs, payer, passphrase_file, make_client(url, genesis_file, trust), as_json)
+        return
+    reject_options("requires --leg", gas_limit=gas_limit, payer=payer)
     if encrypt and preflight:
         raise CommandError("--preflight cannot be used with --encrypt, because a dry run would reveal the bundle")
-    draft = _read_draft(file) | ({"no_wait": True} if no_wait else {})
+    draft |= {"no_wait": True} if no_wait else {}
     client = make_client(url, genesis_file, trust)
-    print_result(_submit(url, draft, keys, passphrase_file, wait, preflight, encrypt, client), as_json)
+    print_outcome(submit_draft(url, draft, keys, passphrase_file, wait, preflight, encrypt, client), as_json)
 
 
-@bundle_app.command()
+@app.command(cls=SectionedCommand, context_settings=_LEG_SETTINGS)
 def simulate(
-    file: DraftFile,
+    source: Source,
+    private_key: evm.PrivateKey = None,
+    gas_limit: GasLimit = None,
     keys: KeyFiles = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Predict a bundle's outcome without sending it."""
+    """Predict a bundle's outcome without sending it.
+
+    The bundle is written as for `bundle send`. The exit code is 1 if it would abort.
+    """
     from sequencer.cli.wallet import is_signed, run_with_wallet
 
-    transaction = draft = _read_draft(file)
+    transaction = draft = _read_draft(source)
+    if draft is None:
+        reject_options("requires a FILE", key=keys)
+        evm.simulate_legs(url, evm.parse_legs(source, evm.require_key(private_key), gas_limit), as_json)
+        return
+    reject_options("requires --leg", gas_limit=gas_limit)
     if not is_signed(draft):
         transaction = run_with_wallet(url, keys, passphrase_file, lambda wallet: wallet.complete(draft))
     response = call_node(url, "seq_simulateBundle", {"transaction": transaction})
-    if as_json:
-        print_json(response)
-        return
-    failures = response.pop("failures")
-    print_result(response)
-    for failure in failures:
-        print_line(f"  {format_failure(failure)}")
+    if not as_json:
+        response["failures"] = list(map(format_failure, response["failures"]))
+    print_outcome(response, as_json)
 
 
-@bundle_app.command()
+@app.command()
 def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
     """Show how a bundle was ordered and decided."""
     receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
@@ -213,7 +189,7 @@ def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) ->
     if as_json:
         print_json({**receipt, "explanation": explain(receipt), "steps": steps})
         return
-    fields = {name: receipt[name] for name in ("id", "status", "reason", "fee", "is_final")}
+    fields = {name: receipt[name] for name in ("id", "status", "fee", "is_final")}
     if list_ethereum_legs(receipt):
         del fields["fee"]  # These legs pay for gas instead.
     print_result(fields)
@@ -221,7 +197,7 @@ def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) ->
         print_line(f"  {step}")
 
 
-@bundle_app.command()
+@app.command()
 def cancel(
     bundle_id: Annotated[str | None, Argument(metavar="ID", help="Id of a bundle in this node's mempool.")] = None,
     payer: Annotated[str | None, Option(metavar="ACCOUNT", help="The bundle's payer, if ID is omitted.")] = None,
@@ -255,10 +231,26 @@ def cancel(
     rollup = min(call_node(url, "seq_rollups", {}), key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
     leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
     draft = {"payer": payer, "channel": channel, "sequence": sequence, "legs": [leg]}
-    print_result(_submit(url, draft, keys, passphrase_file, wait), as_json)
+    print_outcome(submit_draft(url, draft, keys, passphrase_file, wait), as_json)
 
 
-def _read_draft(path: Path) -> dict[str, Any]:
+app.command()(data.publish)
+app.command()(data.follow)
+
+
+def make_draft(sender: str, rollup: str, operation: object, channel: int, sequence: int | None) -> dict[str, Any]:
+    """Return the draft of a bundle with one operation."""
+    leg = {"rollup": rollup, "signer": sender, "operations": [operation]}
+    return {"payer": sender, "channel": channel, "sequence": sequence, "legs": [leg]}
+
+
+def _read_draft(source: Sequence[str]) -> dict[str, Any] | None:
+    """Return the draft in the file that the arguments name, or None if they are `--leg` options."""
+    if any(word.partition("=")[0] == "--leg" for word in source):
+        return None
+    if unexpected := [word for word in source if word.startswith("--")] or source[1:]:
+        raise CommandError(f"unexpected {unexpected[0]!r}; pass one FILE, or --leg options (see --help)")
+    path = Path(source[0])
     try:
         draft = json.loads(read_file(path, MAX_DRAFT_BYTES))
     except (ValueError, RecursionError) as error:
@@ -268,7 +260,7 @@ def _read_draft(path: Path) -> dict[str, Any]:
     return draft
 
 
-def _submit(
+def submit_draft(
     url: str | None,
     draft: Mapping[str, Any],
     keys: Sequence[str] | None,

@@ -11,10 +11,10 @@ from typing import Annotated, Any
 
 import typer
 from typer import Option
+from typer.core import TyperCommand
 
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
-from sequencer.testing.devnet.ready import read_published
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 
@@ -84,7 +84,23 @@ FreezeDelay = Annotated[
 EncryptFlag = Annotated[
     bool, Option("--encrypt", help="Hide the bundle from all nodes until its position is final, for a second fee.")
 ]
+StopWhenStdinCloses = Annotated[bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
+
+
+class SectionedCommand(TyperCommand):
+    """A command whose plain help groups its options by `rich_help_panel`."""
+
+    def format_options(self, ctx: Any, formatter: Any) -> None:
+        sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+        for parameter in self.get_params(ctx):
+            if record := parameter.get_help_record(ctx):
+                title = getattr(parameter, "rich_help_panel", None) or f"{parameter.param_type_name.title()}s"
+                sections.setdefault(title, []).append(record)
+        for title, records in sections.items():
+            if records:
+                with formatter.section(title):
+                    formatter.write_dl(records)
 
 
 class ExitCode(enum.IntEnum):
@@ -92,7 +108,7 @@ class ExitCode(enum.IntEnum):
 
     OK = 0
     CHECK_FAILED = 1
-    """The command found an invalid proof, a violated invariant or an unexpected outcome."""
+    """The command found an aborted bundle, an invalid proof or a violated invariant."""
     ERROR = 2
     """The command could not run."""
 
@@ -169,9 +185,16 @@ def read_file(path: Path, max_bytes: int) -> bytes:
     return data
 
 
+def find_devnet() -> dict[str, Any]:
+    """Return the description of the user's latest devnet, which is empty if none is running."""
+    from sequencer.testing.devnet.ready import read_published
+
+    return read_published() or {}
+
+
 def resolve_url(url: str | None) -> str:
     """Return the `--rpc` value, falling back to the user's latest devnet and then to the default URL."""
-    return str(url or (read_published() or {}).get("rpc") or DEFAULT_RPC_URL)
+    return str(url or find_devnet().get("rpc") or DEFAULT_RPC_URL)
 
 
 def call_node(url: str | None, method: str, parameters: Mapping[str, object]) -> Any:

@@ -1,4 +1,4 @@
-"""The `data` commands, which write and read a data rollup: a stream of opaque entries that validators only order."""
+"""`bundle publish` and `bundle follow`, for data rollups: streams of opaque entries that validators only order."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
-from typer import Argument, Option, Typer
+from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
 from sequencer.cli.light import Trust
@@ -23,10 +23,7 @@ MAX_INPUT_BYTES = 64 << 20
 
 RollupName = Annotated[str, Argument(metavar="ROLLUP", help="Name of a data rollup.")]
 
-app = Typer(help="Publish or follow the opaque entries of a data rollup.")
 
-
-@app.command()
 def publish(
     rollup: RollupName,
     texts: Annotated[list[str] | None, Argument(metavar="[TEXT]...", help="Entries as text.")] = None,
@@ -37,7 +34,7 @@ def publish(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Publish entries in order and wait until they are final.
+    """Publish entries on a data rollup, in order.
 
     Entries are packed into bundles of up to 64 KiB. One result is printed for each bundle once its receipt is verified.
     """
@@ -59,7 +56,6 @@ def publish(
     run_with_wallet(url, [sender], passphrase_file, run)
 
 
-@app.command()
 def follow(
     rollup: RollupName,
     start: Annotated[int, Option("--from", metavar="HEIGHT", min=1, help="First height to read.")] = 1,
@@ -69,7 +65,7 @@ def follow(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Print every committed entry in order, one per line.
+    """Print the committed entries of a data rollup, one per line.
 
     Each height is verified against the validators' signatures. The command exits with 1 if the node omits, reorders,
     alters or injects an entry.

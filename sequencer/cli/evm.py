@@ -1,25 +1,24 @@
-"""The `evm bundle` command, and the parts of `balance` and `faucet` that concern Ethereum addresses."""
+"""The parts of the `account` and `bundle` commands that concern EVM rollups."""
 
 from __future__ import annotations
 
+import json
+import os
 import re
-from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, TypeVar
 
 import typer
-from typer import Argument, Option
+from typer import Option
 
 from sequencer.cli.common import (
     CommandError,
-    EncryptFlag,
     ExitCode,
-    JsonFlag,
-    PassphraseFile,
-    RpcUrl,
-    reject_options,
+    read_file,
     resolve_url,
 )
-from sequencer.cli.light import Trust, TrustedGenesis, make_client
+from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_json, print_result
 from sequencer.protocol.errors import LocalError
 
@@ -28,78 +27,121 @@ if TYPE_CHECKING:
     from sequencer.sdk.evm import Call, EvmClient, Outcome
 
 FAUCET_WEI = 100 * 10**18
-_LEG_USAGE = "--leg ROLLUP TO [SIG [ARGS]...] [--value AMOUNT] [--nonce N]"
+MAX_ARTIFACT_BYTES = 16 << 20
+EVM_OPTIONS = "Options for EVM rollups"
+_LEG_USAGE = "--leg ROLLUP (TO [SIG [ARGS]...] | --create CONTRACT [ARGS]...) [--value AMOUNT] [--nonce N]"
 _T = TypeVar("_T")
 
-app = typer.Typer(help="Send atomic bundles to EVM rollups.", rich_markup_mode=None)
+PrivateKey = Annotated[
+    str | None,
+    Option(
+        metavar="KEY",
+        envvar="ETH_PRIVATE_KEY",
+        show_envvar=True,
+        help="Hex key that signs.",
+        rich_help_panel=EVM_OPTIONS,
+    ),
+]
 
 
-# The parser cannot express an option with a variable number of values, so it passes the legs through as words.
-@app.command(context_settings={"ignore_unknown_options": True})
-def bundle(
-    words: Annotated[list[str], Argument(metavar="LEGS...", help=f"For each transaction in order: {_LEG_USAGE}")],
-    private_key: Annotated[
-        str, Option(metavar="KEY", envvar="ETH_PRIVATE_KEY", help="Hex key that signs every leg.", show_envvar=True)
-    ],
-    simulate: Annotated[bool, Option("--simulate", help="Show the outcome without sending anything.")] = False,
-    gas_limit: Annotated[
-        int | None,
-        Option(metavar="N", min=0, max=2**64 - 1, help="Give each leg this limit, and send even a bundle that fails."),
-    ] = None,
-    encrypt: EncryptFlag = False,
-    payer: Annotated[
-        str | None, Option(metavar="ACCOUNT", help="Key name, key file or devnet account that pays for --encrypt.")
-    ] = None,
-    passphrase_file: PassphraseFile = None,
-    genesis_file: TrustedGenesis = None,
-    trust: Trust = None,
-    url: RpcUrl = None,
-    as_json: JsonFlag = False,
+class Leg(NamedTuple):
+    """A parsed `--leg` option."""
+
+    call: Call
+    needs_code: bool
+    """Whether the user named a function, which an address without code would ignore."""
+
+
+def send_legs(
+    url: str | None,
+    legs: Sequence[Leg],
+    payer: str | None,
+    passphrase_file: Path | None,
+    trusted: Client | None,
+    as_json: bool,
 ) -> None:
-    """Send Ethereum transactions that take effect together or not at all.
-
-    ROLLUP is a name or a chain id. TO, SIG and ARGS are those of `cast send`, and SIG may be hex calldata. Without
-    --gas-limit, a bundle whose simulation aborts is not sent. The exit code is 1 after an abort.
-
-    --encrypt needs --payer and --gas-limit. With a remote node, it also needs --genesis or --trust. Give each rollup's
-    first leg a --nonce to hide the sender from the node.
-
-    \b
-    Example:
-      sequencer evm bundle --private-key $KEY \\
-        --leg evm-a $TOKEN 'transfer(address,uint256)' $BOB 5 \\
-        --leg evm-b $BOB --value 1ether
-    """
+    """Send a bundle and print its outcome. With a `payer`, the bundle is encrypted."""
     from sequencer.api.keys import read_passphrase
     from sequencer.cli.wallet import open_wallet
-    from sequencer.sdk.evm import RevertedError
 
-    if not encrypt:
-        reject_options("requires --encrypt", payer=payer)
-    elif simulate or gas_limit is None:
-        raise CommandError("--encrypt needs --gas-limit and excludes --simulate, because a simulation reveals the legs")
-    elif payer is None:
-        raise CommandError("--encrypt needs --payer, the sequencer account that pays for the encrypted bundle")
-    calls = parse_legs(words, parse_key("--private-key", private_key), gas_limit)
+    calls = [leg.call for leg in legs]
 
-    async def send(client: EvmClient) -> tuple[Outcome, list[str]]:
-        names = [client.get_rollup(call.rollup).name for call in calls]
-        try:
-            if payer is not None:
-                wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
-                if payer not in wallet.accounts:
-                    raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
-                return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts[payer]), names
-            return await (client.simulate if simulate else client.send_bundle)(calls), names
-        except RevertedError as error:
-            if error.outcome is None:
-                raise
-            return error.outcome, names
+    async def send(client: EvmClient) -> Outcome:
+        if payer is None:  # The check would reveal the targets of an encrypted bundle.
+            await _check_targets(client, legs)
+            return await client.send_bundle(calls)
+        wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
+        if payer not in wallet.accounts:
+            raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
+        return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts[payer])
 
-    outcome, names = _run_with_client(url, send, make_client(url, genesis_file, trust))
-    _print_outcome(outcome, names, as_json)
-    if not outcome.is_committed:
-        raise typer.Exit(ExitCode.CHECK_FAILED)
+    _run_and_print(url, calls, send, as_json, trusted)
+
+
+def simulate_legs(url: str | None, legs: Sequence[Leg], as_json: bool) -> None:
+    """Print the outcome that a bundle would have on the latest state."""
+    calls = [leg.call for leg in legs]
+
+    async def simulate(client: EvmClient) -> Outcome:
+        await _check_targets(client, legs)
+        return await client.simulate(calls)
+
+    _run_and_print(url, calls, simulate, as_json)
+
+
+def transfer(
+    url: str | None, key: bytes, rollup: str | None, to: bytes, amount: str, token: str | None, as_json: bool
+) -> None:
+    """Send ether or an ERC-20 token in a plain transaction, and print its outcome."""
+    from sequencer.sdk.abi import encode_call, parse_argument
+    from sequencer.sdk.evm import Call
+
+    async def get_first_rollup(client: EvmClient) -> str:
+        return _list_rollups(client)[0]
+
+    try:
+        value = parse_argument("uint256", amount)
+    except LocalError as error:
+        raise CommandError(f"--amount: {error}") from None
+    chain = _run_with_client(url, get_first_rollup) if rollup is None else _parse_rollup(rollup)
+    if token is None:
+        call = Call(chain, to, key=key, value=value)
+    else:
+        call = Call(
+            chain, parse_address("--asset", token), encode_call("transfer(address,uint256)", to, value), key=key
+        )
+
+    async def send(client: EvmClient) -> Outcome:
+        await _check_targets(client, [Leg(call, token is not None)])
+        return await client.transact(call)
+
+    _run_and_print(url, [call], send, as_json)
+
+
+async def _check_targets(client: EvmClient, legs: Sequence[Leg]) -> None:
+    """Refuse to call a function of an address without code, because the call would succeed and do nothing."""
+    seen = set()
+    for index, (call, needs_code) in enumerate(legs):
+        name = client.get_rollup(call.rollup).name
+        # An earlier leg on the same rollup may create the contract.
+        if needs_code and name not in seen and await client.request(name, "eth_getCode", call.to, "latest") == "0x":
+            problem = f"leg {index}: 0x{call.to.hex()} has no code on {name}"
+            raise CommandError(f"{problem}; deploy the contract first, or pass hex calldata to send anyway", "no_code")
+        seen.add(name)
+
+
+def require_key(text: str | None) -> bytes:
+    """Return the value of `--private-key`, or raise `CommandError`."""
+    if text is None:
+        raise CommandError("pass --private-key or set ETH_PRIVATE_KEY; a devnet prints a funded key when it starts")
+    return parse_key("--private-key", text)
+
+
+def parse_address(option: str, text: str) -> bytes:
+    """Return the 20 bytes of the Ethereum address in an option's value, or raise `CommandError`."""
+    if not is_ethereum_address(text):
+        raise CommandError(f"{option}: expected an Ethereum address, 0x and 40 hex digits, not {text!r}")
+    return bytes.fromhex(text[2:])
 
 
 def parse_key(option: str, text: str) -> bytes:
@@ -114,25 +156,25 @@ def parse_key(option: str, text: str) -> bytes:
     raise CommandError(f"{option}: expected a secp256k1 key of 64 hex digits")
 
 
-def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Call]:
-    """Turn the words of all `--leg` options into calls, or raise `CommandError`."""
+def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Leg]:
+    """Parse the words of all `--leg` options, or raise `CommandError`."""
     words = [
         part for word in words for part in (word.split("=", 1) if re.match("--(leg|value|nonce)=", word) else [word])
     ]
     starts = [index for index, word in enumerate(words) if word == "--leg"]
     if starts[:1] != [0]:
         raise CommandError(f"unexpected {words[0]!r}; expected {_LEG_USAGE}")
-    calls = []
+    legs = []
     for number, (start, end) in enumerate(zip(starts, [*starts[1:], len(words)], strict=True)):
         try:
-            calls.append(_parse_leg(words[start + 1 : end], key, gas))
+            legs.append(_parse_leg(words[start + 1 : end], key, gas))
         except LocalError as error:
             raise CommandError(f"leg {number}: {error}") from None
-    return calls
+    return legs
 
 
-def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Call:
-    from sequencer.sdk.abi import encode_call, parse_argument, parse_signature
+def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
+    from sequencer.sdk.abi import parse_argument
     from sequencer.sdk.evm import Call
 
     options: dict[str, int] = {}
@@ -140,22 +182,95 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Call:
         if f"--{name}" in words[:-1]:
             index = words.index(f"--{name}")
             options[name], words = parse_argument(kind, words[index + 1]), words[:index] + words[index + 2 :]
+    is_creation = words[1:2] == ["--create"]
+    words = words[:1] + words[2:] if is_creation else words
     if len(words) < 2 or any(word.startswith("--") for word in words):
         raise LocalError(f"expected {_LEG_USAGE}, got {' '.join(words)!r}")
-    rollup, to, signature, *texts = words if len(words) > 2 else [*words, "0x"]
-    if signature.startswith("0x") and not texts:
-        data = parse_argument("bytes", signature)
+    rollup, target, *texts = words
+    needs_code = False
+    if is_creation:
+        to, data = b"", _make_initcode(target, texts)
+    elif len(texts) <= 1 and (calldata := texts[0] if texts else "0x").startswith("0x"):
+        to, data = parse_argument("address", target), parse_argument("bytes", calldata)
     else:
-        kinds = parse_signature(signature).inputs
-        if len(kinds) != len(texts):
-            raise LocalError(f"{signature}: expected {len(kinds)} arguments, got {len(texts)}")
-        data = encode_call(signature, *map(parse_argument, kinds, texts))
-    chain = int(rollup) if re.fullmatch("[0-9]{1,20}", rollup) else rollup
+        to, data, needs_code = parse_argument("address", target), _encode_call(texts[0], texts[1:]), True
     value, nonce = options.get("value", 0), options.get("nonce")
-    return Call(chain, parse_argument("address", to), data, key=key, value=value, gas=gas, nonce=nonce)
+    return Leg(Call(_parse_rollup(rollup), to, data, key=key, value=value, gas=gas, nonce=nonce), needs_code)
 
 
-def _print_outcome(outcome: Outcome, rollups: Sequence[str], as_json: bool) -> None:
+def _parse_rollup(text: str) -> str | int:
+    return int(text) if re.fullmatch("[0-9]{1,20}", text) else text
+
+
+def _encode_call(signature: str, texts: Sequence[str]) -> bytes:
+    from sequencer.sdk.abi import encode_call, parse_argument, parse_signature
+
+    kinds = parse_signature(signature).inputs
+    if len(kinds) != len(texts):
+        raise LocalError(f"{signature}: expected {len(kinds)} arguments, got {len(texts)}")
+    return encode_call(signature, *map(parse_argument, kinds, texts))
+
+
+def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
+    """Return the bytecode of an artifact file or an included contract, followed by its constructor's arguments."""
+    from sequencer.api.contracts import list_contracts, load_contract
+
+    if contract in list_contracts():
+        abi, code, _ = load_contract(contract)
+        types = _format_constructor(abi)
+    elif not os.path.isfile(contract):
+        raise LocalError(f"--create {contract}: expected an artifact file, or one of {', '.join(list_contracts())}")
+    else:
+        try:
+            artifact = json.loads(read_file(Path(contract), MAX_ARTIFACT_BYTES))
+            text = artifact["bytecode"]  # forge nests the hex string, and Hardhat does not.
+            code = bytes.fromhex((text["object"] if isinstance(text, dict) else text).removeprefix("0x"))
+            types = _format_constructor(artifact["abi"])
+        except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+            raise LocalError(f"--create {contract}: expected JSON with an `abi` and linked `bytecode`") from None
+    if not code:
+        raise LocalError(f"--create {contract}: the bytecode is empty; name a contract that is not abstract")
+    return code + _encode_call(f"constructor{types}", texts)[4:]
+
+
+def _format_constructor(abi: Sequence[Mapping[str, Any]]) -> str:
+    return _format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
+
+
+def _format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
+    """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
+    types = (each["type"].replace("tuple", _format_tuple(each.get("components", ()))) for each in parameters)
+    return f"({','.join(types)})"
+
+
+def _run_and_print(
+    url: str | None,
+    calls: Sequence[Call],
+    action: Callable[[EvmClient], Awaitable[Outcome]],
+    as_json: bool,
+    trusted: Client | None = None,
+) -> None:
+    """Print the outcome of sending or simulating the calls, and exit with 1 if it is an abort."""
+    from sequencer.sdk.evm import RevertedError
+
+    async def run(client: EvmClient) -> tuple[Outcome, list[str]]:
+        names = [client.get_rollup(call.rollup).name for call in calls]
+        try:
+            return await action(client), names
+        except RevertedError as error:
+            if error.outcome is None:
+                raise
+            return error.outcome, names
+
+    outcome, names = _run_with_client(url, run, trusted)
+    _print_outcome(outcome, names, calls, as_json)
+    if not outcome.is_committed:
+        raise typer.Exit(ExitCode.CHECK_FAILED)
+
+
+def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Call], as_json: bool) -> None:
+    from sequencer.api.errors import explain_abort
+
     item, status = outcome.item, "committed" if outcome.is_committed else "aborted"
     bundle_hash = item and "0x" + item.id.hex()
     hashes = ["0x" + each.hex() for each in item.hashes] if item else [None] * len(rollups)
@@ -169,6 +284,9 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], as_json: bool) -> N
         }
         for rollup, each, leg in zip(rollups, hashes, outcome.legs, strict=False)
     ]
+    for leg, transaction in zip(legs, item.transactions if item and outcome.is_committed else (), strict=False):
+        if transaction.created_address:
+            leg["contract"] = "0x" + transaction.created_address.hex()
     encryption = {}
     if outcome.encrypted is not None:
         encryption = {"encrypted_id": "0x" + outcome.encrypted.signed.id.hex(), "fee": str(outcome.encrypted.fee)}
@@ -179,20 +297,37 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], as_json: bool) -> N
     fields: dict[str, object] = {
         "status": f"{status} at height {outcome.height}" if item else f"{status} in a simulation; nothing was sent"
     }
-    fields |= {name: text for name, text in (("reason", outcome.reason), ("bundle", bundle_hash)) if text} | encryption
-    for index, leg in enumerate(legs):
-        result_text = leg["error"] or ("succeeded" if outcome.is_committed else "no effect")
+    reason = outcome.reason and explain_abort(outcome.reason)
+    fields |= {name: text for name, text in (("reason", reason), ("id", bundle_hash)) if text} | encryption
+    for index, (leg, call) in enumerate(zip(legs, calls, strict=False)):
+        if not outcome.is_committed:
+            result_text = leg["error"] or "no effect"
+        elif "contract" in leg:
+            result_text = f"created {leg['contract']}"
+        else:
+            result_text = f"returned {leg['output']}" if call.to and leg["output"] != "0x" else "succeeded"
         fields[f"leg {index}"] = "  ".join(
             str(part) for part in (leg["rollup"], leg["hash"], f"{leg['gas_used']} gas", result_text) if part
         )
     print_result(fields)
 
 
-def fetch_ether_balances(url: str | None, address: bytes) -> dict[str, str]:
-    """Return an address's balances under the keys `ROLLUP/wei`."""
+def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: str | None) -> dict[str, str]:
+    """Return an address's balances under the keys `ROLLUP/wei`, or `ROLLUP/token` for an ERC-20 token."""
+    contract = None if token is None else parse_address("--asset", token)
 
     async def fetch(client: EvmClient) -> dict[str, str]:
-        return {f"{name}/wei": str(await client.get_balance(name, address)) for name in _list_rollups(client)}
+        names = _list_rollups(client) if rollup is None else [client.get_rollup(_parse_rollup(rollup)).name]
+        if contract is None:
+            return {f"{name}/wei": str(await client.get_balance(name, address)) for name in names}
+        balances = {
+            f"{name}/token": str(await client.read(name, contract, "balanceOf(address)(uint256)", address))
+            for name in names
+            if await client.request(name, "eth_getCode", contract, "latest") != "0x"
+        }
+        if not balances:
+            raise CommandError(f"--asset: {token} has no code on {' or '.join(names)}", "no_code")
+        return balances
 
     return _run_with_client(url, fetch)
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 from typer import Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.bridge import parse_l1_address
 from sequencer.cli.common import (
     Allocations,
     CommandError,
@@ -30,7 +29,7 @@ from sequencer.cli.common import (
     read_file,
     reject_options,
 )
-from sequencer.cli.evm import parse_key
+from sequencer.cli.evm import parse_address, parse_key
 from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import print_result
 
@@ -158,7 +157,7 @@ def init(
 def _parse_l1_options(url: str, key: str | None, freeze_delay: int | None, recovery_address: str | None) -> _L1Options:
     if not url.startswith(("http://", "https://")) or key is None or recovery_address is None:
         raise CommandError("--l1 needs an http(s) URL, --l1-key and --recovery-address")
-    recovery = parse_l1_address("--recovery-address", recovery_address)
+    recovery = parse_address("--recovery-address", recovery_address)
     return _L1Options(url, parse_key("--l1-key", key), freeze_delay, recovery)
 
 

@@ -81,7 +81,7 @@ def resolve_address(account: str, passphrase: bytes | None = None) -> bytes:
                 return _derive_address(unlock(path, passphrase))
         account = path.with_suffix(".address").read_text(errors="replace").strip()
     elif not account.startswith("0x"):
-        remedy = "use an address (0x...), a key file or a name from `sequencer keys list`"
+        remedy = "use an address (0x...), a key file or a name from `sequencer account list`"
         raise CommandError(f"unknown account {account!r}; {remedy}", "unknown_account")
     if not re.fullmatch(r"0x[0-9a-fA-F]{64}", account):
         raise CommandError(f"invalid address {account!r}: expected 0x and 64 hex digits")

@@ -1,4 +1,4 @@
-"""The `light` command, and the trusted state that the commands which verify proofs share between runs (E8-E12).
+"""The `proof sync` command, and the light client state that commands share between runs (E8-E12).
 
 The state is a directory of epoch changes per network, in the same format as `epochs/` in a node's home.
 """
@@ -35,7 +35,7 @@ Trust = Annotated[
 ]
 
 
-def light(
+def sync(
     genesis_file: TrustedGenesis = None, trust: Trust = None, url: RpcUrl = None, as_json: JsonFlag = False
 ) -> None:
     """Follow committee changes and save them for `verify`.
@@ -155,9 +155,9 @@ def _update(
             genesis, verify_ed25519, is_expiring=False
         )  # The node's word must not be saved as trusted.
 
-    async def sync() -> None:
+    async def follow() -> None:
         async with Endpoint(resolve_url(url)) as node:
             await sync_epochs(client, node)
 
-    trio.run(sync)
+    trio.run(follow)
     return client

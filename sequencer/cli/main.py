@@ -5,67 +5,56 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from functools import cache
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from typer.core import TyperGroup
 
 from sequencer import __version__
-from sequencer.cli import (
-    account,
-    adapter,
-    bridge,
-    bundle,
-    chaos,
-    config,
-    conformance,
-    data,
-    evm,
-    fault,
-    init,
-    keys,
-    light,
-    network,
-    proof,
-    query,
-    simulate,
-    stake,
-    workloads,
-)
-from sequencer.cli.common import ExitCode, run_guarded
+from sequencer.cli import account, bridge, bundle, init, node, proof, query, stake
+from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
+from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
 
-# Plain help is used because typer's boxed layout truncates long option values.
-app = typer.Typer(add_completion=False, rich_markup_mode=None, context_settings={"help_option_names": ["-h", "--help"]})
-app.command()(network.devnet)
+SECTIONS = {
+    "Run": ("devnet", "init", "node"),
+    "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "example"),
+    "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
+}
+
+
+# typer shows sections only in its boxed layout, which truncates long option values. This class adds them to the
+# plain layout.
+class _RootGroup(TyperGroup):
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        for title, names in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(f"{name:11}", self.commands[name].get_short_help_str(80)) for name in names])
+
+
+app = typer.Typer(
+    cls=_RootGroup,
+    add_completion=False,
+    rich_markup_mode=None,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
+app.command(cls=SectionedCommand)(devnet.devnet)
 app.command()(init.init)
-app.command()(network.node)
 app.command()(query.status)
-app.command()(query.validators)
-app.command()(query.reserves)
-app.command()(query.rpc)
-app.command()(account.balance)
-app.command()(account.faucet)
-app.command()(proof.receipt)
-app.command()(proof.proof)
-app.command()(proof.verify)
-app.command()(light.light)
 app.command()(workloads.example)
-app.command()(workloads.load)
-app.command()(workloads.bench)
-app.command()(chaos.chaos)
 app.command()(simulate.simulate)
 app.command()(conformance.conformance)
-app.add_typer(fault.app, name="fault")
-app.add_typer(keys.app, name="keys")
-app.add_typer(stake.app, name="stake")
-app.add_typer(config.app, name="config")
-app.add_typer(bundle.tx_app, name="tx")
-app.add_typer(bundle.bundle_app, name="bundle")
-app.add_typer(data.app, name="data")
-app.add_typer(adapter.app, name="adapter")
-app.add_typer(evm.app, name="evm")
+app.command()(chaos.chaos)
+app.command()(workloads.load)
+app.command()(workloads.bench)
+app.add_typer(node.app, name="node")
+app.add_typer(account.app, name="account")
+app.add_typer(bundle.app, name="bundle")
+app.add_typer(proof.app, name="proof")
+app.add_typer(query.app, name="query")
 app.add_typer(bridge.app, name="bridge")
+app.add_typer(stake.app, name="stake")
+app.add_typer(fault.app, name="fault")
 
 
 @app.callback(invoke_without_command=True)
@@ -75,7 +64,7 @@ def root(
 ) -> None:
     """A shared sequencer with atomic cross-rollup bundles.
 
-    Exit codes: 0 on success, 1 if a check failed, 2 if the command could not run.
+    Exit codes: 0 on success, 1 if a bundle aborted or a check failed, 2 if the command could not run.
     """
     if version:
         print(__version__)

@@ -1,4 +1,4 @@
-"""The commands that download proofs (`receipt`, `proof`) and check them offline (`verify`)."""
+"""The `proof` commands, which download proofs and check them offline."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated
 
-from typer import Argument, Exit, Option
+from typer import Argument, Exit, Option, Typer
 
+from sequencer.cli.bundle_trace import explain_reason
 from sequencer.cli.common import (
     BundleId,
     CommandError,
@@ -18,7 +19,7 @@ from sequencer.cli.common import (
     call_node,
     require_known,
 )
-from sequencer.cli.light import Trust, TrustedGenesis, follow_node
+from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.protocol.errors import DecodeError
 
@@ -37,7 +38,10 @@ PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 
 OutputFile = Annotated[Path, Option(metavar="FILE", help="File to write.")]
 
+app = Typer(help="Save receipts and other proofs, and verify them offline.")
 
+
+@app.command()
 def receipt(
     bundle_id: BundleId,
     out: OutputFile,
@@ -64,7 +68,8 @@ def receipt(
     if is_anchoring_awaited:
         _wait_for_anchored(int(str(proven["decided_height"])), genesis_file, trust, url)
     finality = "anchored" if is_anchoring_awaited else response["finality"]
-    print_result({"id": proven["id"], "status": status, "finality": finality, **details, **saved}, as_json)
+    result = {"id": proven["id"], "status": status, "finality": finality, **details, **saved}
+    print_result(result if as_json else explain_reason(result), as_json)
 
 
 def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None, url: str | None) -> None:
@@ -86,7 +91,8 @@ def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None
         time.sleep(1)
 
 
-def proof(
+@app.command()
+def get(
     kind: Annotated[str, Argument(metavar="KIND", help="One of the kinds above.")],
     out: OutputFile,
     item_id: Annotated[str | None, Option("--id", metavar="ID", help="Bundle, item or message id (0x...).")] = None,
@@ -122,14 +128,15 @@ def proof(
     options |= {"address": address and address.lower(), "asset": asset, "epoch": epoch}
     for name, value in options.items():
         if value is None and name in required:
-            raise CommandError(f"`proof {kind}` requires --{name}")
+            raise CommandError(f"`proof get {kind}` requires --{name}")
         if value is not None and name not in required + optional:
-            raise CommandError(f"`proof {kind}` does not accept --{name}")
+            raise CommandError(f"`proof get {kind}` does not accept --{name}")
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     response = call_node(url, "seq_getProof", request)
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
     shown = (*response, "epoch", "balances", "total") if kind == "solvency" else response
-    print_result({"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}, as_json)
+    result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
+    print_result(result if as_json or kind != "outcome" else explain_reason(result), as_json)
 
 
 def _verify_and_save(
@@ -150,6 +157,7 @@ def _verify_and_save(
     return proven, {"file": str(path), "bytes": path.write_bytes(data)}
 
 
+@app.command()
 def verify(
     files: Annotated[list[Path], Argument(metavar="FILE...", help="Receipts, proofs or evidence of misbehaviour.")],
     genesis_file: Annotated[Path, Option("--genesis", metavar="FILE", help="The trusted genesis.")],
@@ -169,7 +177,7 @@ def verify(
 ) -> None:
     """Verify receipts, proofs and evidence offline.
 
-    A file from epoch 2 or later needs the committee changes that `light`, `receipt` and `proof` save, or --epochs.
+    A file from epoch 2 or later needs the committee changes that `sync`, `receipt` and `get` save, or --epochs.
     A state proof shows the value at its height, which need not be the current one.
 
     Evidence may be binary or the JSON from seq_getEvidence. Exits with 1 if any file is invalid.
@@ -191,8 +199,11 @@ def verify(
         else:
             label, style = ("VALID", "bold green") if result.pop("valid") else ("INVALID", "bold red")
             print_line(f"{label}  {result.pop('file')}", style)
-            print_result(result, indent="  ")
+            print_result(explain_reason(result) if "outcome" in result else result, indent="  ")
     if as_json:
         print_json({"verified": len(results) - rejected, "rejected": rejected})
     if rejected:
         raise Exit(ExitCode.CHECK_FAILED)
+
+
+app.command()(sync)

@@ -1,4 +1,4 @@
-"""The commands that print a node's RPC responses: `status`, `validators`, `reserves` and `rpc`."""
+"""The commands that print a node's RPC responses: `status` and `query`."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import json
 from collections.abc import Mapping
 from typing import Annotated, Any
 
-from typer import Argument, Option
+from typer import Argument, Option, Typer
 
 from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.protocol.primitives import SYSTEM_NAME
+
+app = Typer(help="List validators and reserves, or call any RPC method.")
 
 
 def status(
@@ -48,6 +50,7 @@ def describe_rollup(rollup: Mapping[str, Any]) -> str:
     return f"{rollup['kind']}, {progress}{', suspended' if rollup['is_suspended'] else ''}"
 
 
+@app.command()
 def validators(
     epoch: Annotated[
         int | None, Option(metavar="N", min=0, help="An epoch up to the next. Defaults to the current.")
@@ -71,6 +74,7 @@ def validators(
     )
 
 
+@app.command()
 def reserves(
     asset: Annotated[str, Argument(metavar="ASSET", help="Asset name, such as gold.")],
     url: RpcUrl = None,
@@ -78,7 +82,7 @@ def reserves(
 ) -> None:
     """Show how much of an asset each rollup holds and can export.
 
-    To prove an amount: sequencer proof state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
+    To prove an amount: sequencer proof get state --rollup system --key reserve/ROLLUP_ID/ASSET --out FILE
     """
     from sequencer.execution.messaging.reserves import make_in_transit_key, make_reserve_key
 
@@ -91,6 +95,7 @@ def reserves(
     print_result({"height": height, "in_transit": in_transit["value"] or "0", **rollups}, as_json)
 
 
+@app.command()
 def rpc(
     method: Annotated[str, Argument(metavar="METHOD", help="Method name.")],
     params: Annotated[str, Argument(metavar="PARAMS", help="JSON object or array.")] = "{}",
@@ -99,7 +104,7 @@ def rpc(
 ) -> None:
     """Call a JSON-RPC method.
 
-    Example: sequencer rpc seq_getBlock '{"height": 3}'
+    Example: sequencer query rpc seq_getBlock '{"height": 3}'
     """
     try:
         parameters: Any = json.loads(params)

@@ -43,7 +43,7 @@ def unbond(
 ) -> None:
     """Start to return stake to the fee balance.
 
-    Keep the validator running until `sequencer validators` no longer lists it. The stake can be slashed until the
+    Keep the validator running until `sequencer query validators` no longer lists it. The stake can be slashed until the
     unbonding period has passed.
     """
     _transact(lambda builder, account: builder.add_unbond(account, amount), key, passphrase_file, url, as_json)

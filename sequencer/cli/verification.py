@@ -1,4 +1,4 @@
-"""Verify proof files with the light client and describe the results, for `sequencer verify`.
+"""Verify proof files with the light client and describe the results, for `sequencer proof verify`.
 
 Each result is a JSON object with `file` and `valid`. An invalid file has a `reason`. A valid file has `proves`, which
 names the kind of proof, followed by the proven facts.
@@ -51,7 +51,7 @@ MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096
 _OLD_FILE_REMEDY = "; if you have kept the file since it was recent, pass --allow-unbonded"
 _REMEDIES = {
-    "epoch": "; run `sequencer light`, or pass --epochs",
+    "epoch": "; run `sequencer proof sync`, or pass --epochs",
     "certificate.unbonded": _OLD_FILE_REMEDY,
     "trust.expired": _OLD_FILE_REMEDY,
 }
@@ -108,7 +108,9 @@ class OfflineVerifier:
         if epochs is not None and not epochs.is_dir():
             raise CommandError(f"--epochs {epochs}: not a directory")
         if epochs is None and trust is not None:
-            raise CommandError("--trust requires --epochs; to update the saved state, pass it to `sequencer light`")
+            raise CommandError(
+                "--trust requires --epochs; to update the saved state, pass it to `sequencer proof sync`"
+            )
         saved = get_state_directory(genesis)
         archive = open_archive(saved) if epochs is None and saved.is_dir() else MemoryArchive(sys.maxsize)
         start = None if trust is None else TrustedEpoch.parse(trust)

@@ -1,4 +1,4 @@
-"""Complete, sign and submit bundle drafts for the `tx`, `bundle` and `data` commands.
+"""Complete, sign and submit bundle drafts for the `account`, `bundle` and `bridge` commands.
 
 A draft is an unsigned bundle in the RPC's JSON format, with these conveniences:
 

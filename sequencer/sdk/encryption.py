@@ -48,7 +48,7 @@ class EncryptedItem:
             raise make_unfunded_error(
                 "$.payer",
                 f"the payer has a fee balance of {payer.fee_balance} but needs {self.fee} for the encrypted bundle and "
-                "its plaintext; fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`",
+                "its plaintext; fund it with `sequencer account pay` or, on a devnet, `sequencer account faucet`",
             )
 
 

@@ -89,7 +89,7 @@ async def _fetch_account(client: Client) -> Account:
     except ResponseError as error:
         if error.code != ErrorCode.METHOD_NOT_FOUND:
             raise
-    raise FaucetError("only a devnet has a faucet; on this network, use `sequencer tx pay` from a funded account")
+    raise FaucetError("only a devnet has a faucet; on this network, use `sequencer account pay` from a funded account")
 
 
 def _list_assets(rollup: Rollup, owner: Address) -> list[str]:

@@ -10,7 +10,7 @@ import pytest
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
-from sequencer.cli.simulate import NetworkFlags
+from sequencer.cli.testing.simulate import NetworkFlags
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.replay import Replay, write_replay

@@ -27,9 +27,14 @@ class Contract(NamedTuple):
     """The runtime code, with zeros in place of immutable variables."""
 
 
+def list_contracts() -> list[str]:
+    """Return the names of the included contracts in alphabetical order."""
+    return sorted(entry.name.removesuffix(".json") for entry in (files(__name__) / "artifacts").iterdir())
+
+
 @cache
 def load_contract(name: str) -> Contract:
-    """Return `Mailbox`, `Token`, `BridgedToken`, `Pool`, `Margin`, `Settlement` or `Withdrawals`."""
+    """Return an included contract, such as `Token`."""
     artifact = json.loads((files(__name__) / "artifacts" / f"{name}.json").read_text())
     return Contract(artifact["abi"], *(bytes.fromhex(artifact[key][2:]) for key in ("bytecode", "deployedBytecode")))
 

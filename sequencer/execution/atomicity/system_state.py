@@ -66,7 +66,7 @@ def check_admission(
     if height > bundle.valid_until:
         return Rejection(Reason.EXPIRED, "item.body.valid_until", f"is below height {height}")
     if balance < fee:
-        remedy = "fund it with `sequencer tx pay` or, on a devnet, `sequencer faucet`"
+        remedy = "fund it with `sequencer account pay` or, on a devnet, `sequencer account faucet`"
         return Rejection(
             Reason.UNFUNDED, "item.body.payer", f"has a fee balance of {balance} but needs at least {fee}; {remedy}"
         )

@@ -25,7 +25,7 @@ from sequencer.node.home.config import NodeConfig, Role
 from sequencer.protocol.errors import LocalError
 
 CONFIG_FILE = "config.toml"
-_HEADER = "The node reads this file when it starts. Check it with `sequencer config check --home DIR`."
+_HEADER = "The node reads this file when it starts. Check it with `sequencer node config check --home DIR`."
 _Section = TypeVar("_Section")
 
 

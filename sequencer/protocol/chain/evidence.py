@@ -258,7 +258,7 @@ def compute_evidence_id(evidence: Evidence) -> Digest:
 
 
 def encode_evidence(evidence: Evidence) -> bytes:
-    """Return the encoding that nodes store and send, and that `sequencer verify` reads: [format, kind, *body]."""
+    """Return the encoding that nodes store and send, and that `sequencer proof verify` reads: [format, kind, *body]."""
     body: tuple[object, ...]
     if isinstance(evidence, Equivocation):
         pairs = [(signed.digest, signed.signature) for signed in evidence.signed_digests]

@@ -1,4 +1,4 @@
-"""Offline verification of proof files, used by the SDK and `sequencer verify`.
+"""Offline verification of proof files, used by the SDK and `sequencer proof verify`.
 
 Each `verify_*` function returns the facts that a file proves or raises `VerificationError`. The caller must still
 compare those facts with its question, for example the proven bundle id with the id of its own bundle.

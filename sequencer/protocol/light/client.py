@@ -142,7 +142,7 @@ class LightClient:
             raise TrustExpiredError(
                 f"trust in the committee of epoch {self.archive.end} expired {_describe_age(now_ms - expiry)}, so it "
                 "may have withdrawn its stake; get a recent EPOCH:0xDIGEST from a source that you trust, such as "
-                "`sequencer light` on your own node, and pass it as --trust or as the SDK's `trust`",
+                "`sequencer proof sync` on your own node, and pass it as --trust or as the SDK's `trust`",
                 check="trust.expired",
             )
 

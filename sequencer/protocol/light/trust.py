@@ -29,7 +29,9 @@ class TrustedEpoch(NamedTuple):
     def parse(cls, text: str) -> TrustedEpoch:
         """Read the form `EPOCH:0xDIGEST`, or raise `LocalError`."""
         if (match := _TRUSTED_EPOCH.fullmatch(text)) is None:
-            raise LocalError(f"expected EPOCH:0xDIGEST as `sequencer light` prints it, got {text!r}", check="trust")
+            raise LocalError(
+                f"expected EPOCH:0xDIGEST as `sequencer proof sync` prints it, got {text!r}", check="trust"
+            )
         return cls(int(match[1]), bytes.fromhex(match[2]))
 
     def __str__(self) -> str:

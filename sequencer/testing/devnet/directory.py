@@ -3,7 +3,7 @@
 Each node has a home, the subdirectory that holds its keys, settings and data:
 
     devnet.json         the configuration that the network was created with
-    genesis.bin         the genesis, for `sequencer verify --genesis`
+    genesis.bin         the genesis, for `sequencer proof verify --genesis`
     peers.txt           the validators' public addresses, for `sequencer init --full-node`
     accounts/NAME.pem   keys of the funded accounts, including val0-stake.pem, which owns the stake of val0
     anvil.json          the state of the L1, with `--l1 anvil`

@@ -23,7 +23,7 @@ from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.integration.cli.conftest import CommandResult, InstantNode, Shell
 from tests.unit.specs.markdown import read_document, read_fenced
 
-TRANSFER = ("tx", "send", "--from", "alice", "--to", "bob", "--amount", "5")
+TRANSFER = ("account", "send", "--from", "alice", "--to", "bob", "--amount", "5")
 FALSE_CONDITION = {"kind": "at_least", "key": "balance/silver/ff", "low": "1"}
 
 
@@ -120,7 +120,7 @@ async def test_status_of_a_future_or_pruned_height_exits_2_with_the_reason(
 
 
 async def test_validators_are_listed(shell: Shell) -> None:
-    command = await shell.run_json("validators")
+    command = await shell.run_json("query", "validators")
     assert [entry["name"] for entry in command.result["validators"]] == ["val0", "val1", "val2", "val3"]
 
 
@@ -133,7 +133,7 @@ async def test_transfer_is_signed_with_a_key_file(shell: Shell) -> None:
     alice = next(account for account in shell.node.network.accounts if account.name == "alice")
     key = shell.directory / "my.pem"
     write_key(key, alice.seed)
-    command = await shell.run_json("tx", "send", "--from", str(key), "--to", "bob", "--amount", "1")
+    command = await shell.run_json("account", "send", "--from", str(key), "--to", "bob", "--amount", "1")
     assert command.result["status"] == "committed"
 
 
@@ -145,7 +145,7 @@ async def test_encrypted_key_file_needs_its_passphrase(shell: Shell, passphrase:
     write_key(key, shell.node.network.accounts[0].seed, b"secret")
     passphrase_file.write_text(passphrase or "")
     option = ("--passphrase-file", str(passphrase_file)) if passphrase else ()
-    command = await shell.run_json("tx", "send", "--from", str(key), "--to", "bob", "--amount", "1", *option)
+    command = await shell.run_json("account", "send", "--from", str(key), "--to", "bob", "--amount", "1", *option)
     assert command.result.get("error", command.result.get("status")) == expected
 
 
@@ -158,20 +158,20 @@ async def test_no_wait_returns_once_the_transfer_is_accepted(shell: Shell) -> No
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [
-        (("tx", "send", "--from", "zoe", "--to", "bob", "--amount", "1"), "unknown_key"),
-        (("tx", "send", "--from", "alice", "--to", "zoe", "--amount", "1"), "unknown_account"),
-        (("tx", "send", "--from", "alice", "--to", "bob", "--amount", "-1"), "amount"),
-        (("tx", "send", "--from", "alice", "--to", "bob", "--amount", "1", "--rollup", "omega"), "omega|rollup"),
+        (("account", "send", "--from", "zoe", "--to", "bob", "--amount", "1"), "unknown_key"),
+        (("account", "send", "--from", "alice", "--to", "zoe", "--amount", "1"), "unknown_account"),
+        (("account", "send", "--from", "alice", "--to", "bob", "--amount", "-1"), "amount"),
+        (("account", "send", "--from", "alice", "--to", "bob", "--amount", "1", "--rollup", "omega"), "omega|rollup"),
         (("bundle", "send", "nowhere.json"), "nowhere.json"),
         (("bundle", "trace", "0x" + "00" * 32), "unknown"),
         (("bundle", "trace", "zzz"), "id"),
-        (("rpc", "seq_nothing"), "seq_nothing"),
-        (("rpc", "seq_status", "{"), "invalid_json"),
-        (("rpc", "seq_status", "7"), "usage: PARAMS"),
-        (("receipt", "0x" + "00" * 32, "--out", "x"), "unknown"),
-        (("proof", "inclusion", "--out", "x"), "--id"),
-        (("proof", "list", "--rollup", "alpha", "--key", "a", "--out", "x"), "--key"),
-        (("proof", "outcome", "--id", "0x" + "00" * 32, "--out", "x"), "unknown"),
+        (("query", "rpc", "seq_nothing"), "seq_nothing"),
+        (("query", "rpc", "seq_status", "{"), "invalid_json"),
+        (("query", "rpc", "seq_status", "7"), "usage: PARAMS"),
+        (("proof", "receipt", "0x" + "00" * 32, "--out", "x"), "unknown"),
+        (("proof", "get", "inclusion", "--out", "x"), "--id"),
+        (("proof", "get", "list", "--rollup", "alpha", "--key", "a", "--out", "x"), "--key"),
+        (("proof", "get", "outcome", "--id", "0x" + "00" * 32, "--out", "x"), "unknown"),
         (("example", "dance"), "'dance'"),
     ],
 )
@@ -265,10 +265,10 @@ async def test_example_bundle_in_the_help_commits(shell: Shell) -> None:
     assert (command.status, command.result["status"]) == (0, "committed")
 
 
-async def test_aborted_bundle_exits_0_and_its_trace_names_the_condition(shell: Shell) -> None:
+async def test_aborted_bundle_exits_1_and_its_trace_names_the_condition(shell: Shell) -> None:
     command = await send_bundle(shell, [FALSE_CONDITION])
     trace = await shell.run_json("bundle", "trace", command.result["id"])
-    assert (command.status, command.result["status"], trace.status) == (0, "aborted", 0)
+    assert (command.status, command.result["status"], trace.status) == (1, "aborted", 0)
     assert all(fact in trace.result["explanation"] for fact in ("beta", "TOO_LOW", "legs[1].conditions[0]"))
     assert trace.result["failures"][0]["expected"] == "at least 1"
 
@@ -280,19 +280,19 @@ async def test_text_trace_shows_expected_and_actual_values(shell: Shell) -> None
 
 
 async def test_rpc_prints_the_method_result(shell: Shell) -> None:
-    command = await shell.run_json("rpc", "seq_getBlock", '{"height": 1}')
+    command = await shell.run_json("query", "rpc", "seq_getBlock", '{"height": 1}')
     assert (command.status, command.result["height"]) == (0, 1)
 
 
 async def save_receipt(shell: Shell, bundle_id: str) -> Path:
     path = shell.directory / "receipt.bin"
-    assert (await shell.run_json("receipt", bundle_id, "--out", str(path))).status == 0
+    assert (await shell.run_json("proof", "receipt", bundle_id, "--out", str(path))).status == 0
     return path
 
 
 async def test_saved_receipt_verifies_offline(shell: Shell) -> None:
     path = await save_receipt(shell, (await send_bundle(shell, [FALSE_CONDITION])).result["id"])
-    command = await shell.run("verify", str(path), "--genesis", shell.write_genesis(), "--json")
+    command = await shell.run("proof", "verify", str(path), "--genesis", shell.write_genesis(), "--json")
     first = json.loads(command.out.splitlines()[0])
     assert (command.status, command.result) == (0, {"verified": 1, "rejected": 0})
     assert (first["valid"], first["outcome"], first["rollups"]) == (True, "ABORT", ["alpha", "beta"])
@@ -303,7 +303,7 @@ async def test_corrupted_receipt_exits_1(shell: Shell) -> None:
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
     path.write_bytes(data)
-    command = await shell.run("verify", str(path), "--genesis", shell.write_genesis())
+    command = await shell.run("proof", "verify", str(path), "--genesis", shell.write_genesis())
     assert command.status == 1
     assert "INVALID" in command.out
 
@@ -312,12 +312,14 @@ async def test_list_proof_fails_absent_only_for_a_listed_id(shell: Shell) -> Non
     sent = await send_transfer(shell)
     path = shell.directory / "alpha.list"
     height = sent.result["height"]
-    saved = await shell.run_json("proof", "list", "--rollup", "alpha", "--height", str(height), "--out", str(path))
+    saved = await shell.run_json(
+        "proof", "get", "list", "--rollup", "alpha", "--height", str(height), "--out", str(path)
+    )
     assert (saved.status, saved.result["height"]) == (0, height)
     genesis = shell.write_genesis()
     statuses = []
     for absent in ((), ("--absent", "0x" + "00" * 32), ("--absent", sent.result["id"])):
-        command = await shell.run("verify", str(path), "--genesis", genesis, *absent, "--json")
+        command = await shell.run("proof", "verify", str(path), "--genesis", genesis, *absent, "--json")
         statuses.append(command.status)
     first = json.loads(command.out.splitlines()[0])
     assert statuses == [0, 0, 1]
@@ -327,20 +329,20 @@ async def test_list_proof_fails_absent_only_for_a_listed_id(shell: Shell) -> Non
 async def test_absent_rejects_a_proof_that_is_not_a_list(shell: Shell) -> None:
     path = await save_receipt(shell, (await send_transfer(shell)).result["id"])
     arguments = (str(path), "--genesis", shell.write_genesis(), "--absent", "0x" + "00" * 32)
-    assert (await shell.run("verify", *arguments)).status == 1
+    assert (await shell.run("proof", "verify", *arguments)).status == 1
 
 
 @pytest.mark.parametrize("missing", ["receipt", "genesis"])
 async def test_verify_with_a_missing_file_exits_2(shell: Shell, missing: str) -> None:
     genesis = str(shell.directory / "no.bin") if missing == "genesis" else shell.write_genesis()
-    command = await shell.run("verify", str(shell.directory / "no.receipt"), "--genesis", genesis)
+    command = await shell.run("proof", "verify", str(shell.directory / "no.receipt"), "--genesis", genesis)
     assert command.status == 2
 
 
 async def test_verify_with_an_invalid_genesis_exits_2(shell: Shell) -> None:
     path = shell.directory / "wrong.bin"
     path.write_bytes(b"\x93")
-    command = await shell.run("verify", str(path), "--genesis", str(path), "--json")
+    command = await shell.run("proof", "verify", str(path), "--genesis", str(path), "--json")
     assert (command.status, command.result["error"]) == (2, "invalid_genesis")
 
 

@@ -1,4 +1,4 @@
-"""The `data` commands, and the examples in docs/guides/data-rollups.md."""
+"""`bundle publish`, `bundle follow` and the examples in docs/guides/data-rollups.md."""
 
 from __future__ import annotations
 
@@ -33,37 +33,37 @@ def write(shell: Shell, data: bytes) -> str:
 
 async def follow(shell: Shell, *options: str) -> list[bytes]:
     height = shell.node.engine.height
-    command = await shell.run_json("data", "follow", "feed", "--until", str(height), *options)
+    command = await shell.run_json("bundle", "follow", "feed", "--until", str(height), *options)
     assert command.result == {"next_height": height + 1}
     return [bytes.fromhex(json.loads(line)["data"][2:]) for line in command.out.splitlines()[:-1]]
 
 
 async def test_follow_prints_published_texts_lines_and_files_in_order(shell: Shell) -> None:
     lines, blob = [b"%512d" % number for number in range(200)], b"\xff" * MAX_ENTRY_BYTES
-    await shell.run_json("data", "publish", "feed", "hello", "wörld")
-    packed = await shell.run_json("data", "publish", "feed", "--lines", write(shell, b"\n".join(lines)))
+    await shell.run_json("bundle", "publish", "feed", "hello", "wörld")
+    packed = await shell.run_json("bundle", "publish", "feed", "--lines", write(shell, b"\n".join(lines)))
     assert [json.loads(line)["entries"] for line in packed.out.splitlines()] == [126, 74]
-    last = await shell.run_json("data", "publish", "feed", "--from", "bob", "--file", write(shell, blob))
+    last = await shell.run_json("bundle", "publish", "feed", "--from", "bob", "--file", write(shell, blob))
     assert await follow(shell) == [b"hello", "wörld".encode(), *lines, blob]
     assert await follow(shell, "--from", str(last.result["height"]), "--genesis", shell.write_genesis()) == [blob]
 
 
 async def test_follow_prints_control_characters_as_hex(shell: Shell) -> None:
-    await shell.run_json("data", "publish", "feed", "hello", "\x1bc")
-    command = await shell.run("data", "follow", "feed", "--until", "2", "--rpc", shell.url)
+    await shell.run_json("bundle", "publish", "feed", "hello", "\x1bc")
+    command = await shell.run("bundle", "follow", "feed", "--until", "2", "--rpc", shell.url)
     assert [line.split()[::2] for line in command.out.splitlines()[:2]] == [["2.0", '"hello"'], ["2.1", "0x1b63"]]
 
 
 async def test_follow_exits_with_1_and_prints_nothing_if_the_node_alters_an_entry(shell: Shell) -> None:
-    await shell.run_json("data", "publish", "feed", "hello")
+    await shell.run_json("bundle", "publish", "feed", "hello")
     shell.node.items[1] = (shell.node.items[1][0].replace(b"hello", b"jello"),)
-    command = await shell.run("data", "follow", "feed", "--until", "2", "--rpc", shell.url)
+    command = await shell.run("bundle", "follow", "feed", "--until", "2", "--rpc", shell.url)
     assert (command.status, command.out) == (1, "")
 
 
 @pytest.mark.parametrize("line", ["publish feed", "publish alpha x", "follow alpha", "follow feed --from 3 --until 2"])
 async def test_invalid_usage_exits_with_2_and_sends_nothing(shell: Shell, line: str) -> None:
-    assert ((await shell.run_json("data", *line.split())).status, shell.node.submissions) == (2, 0)
+    assert ((await shell.run_json("bundle", *line.split())).status, shell.node.submissions) == (2, 0)
 
 
 async def test_A22_bundle_of_the_guide_publishes_only_if_its_payment_succeeds(shell: Shell) -> None:

@@ -56,5 +56,5 @@ def test_commands_print_what_the_guide_shows(tmp_path: Path) -> None:
                 assert re.search(f"(?m)^{pattern}$", result.stdout), f"{command}\n{result.stdout}"
             if is_export:
                 environment = dict(entry.partition("=")[::2] for entry in result.stdout.split("\0") if entry)
-            elif match := re.search(r"(?m)^bundle +(0x\w+)$", result.stdout):
+            elif match := re.search(r"(?m)^id +(0x\w+)$", result.stdout):
                 environment["BUNDLE"] = match[1]

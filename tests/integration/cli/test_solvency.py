@@ -62,19 +62,18 @@ async def test_S8_saved_proof_verifies_offline_until_it_is_altered(
     shell = replace(shell, url=f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}")
     file, genesis = tmp_path / "alice.proof", tmp_path / "bridge.bin"
     genesis.write_bytes(node.genesis.to_bytes())
-    fetch = ("proof", "solvency", "--asset", "eth", "--out", str(file), "--address")
+    fetch = ("proof", "get", "solvency", "--asset", "eth", "--out", str(file), "--address")
     assert (await shell.run_json(*fetch, "0x" + BOB.hex())).status != 0
     saved = await shell.run_json(*fetch, "0x" + ALICE.hex())
     assert (saved.result["balances"], saved.result["total"]) == ({"alpha": "90", "beta": "20"}, "160")
-    assert (await shell.run("verify", str(file), "--genesis", str(genesis))).status == 0
+    assert (await shell.run("proof", "verify", str(file), "--genesis", str(genesis))).status == 0
     file.write_bytes(file.read_bytes().replace(RECOVERY + bytes([90]), RECOVERY + bytes([91])))
-    assert (await shell.run("verify", str(file), "--genesis", str(genesis))).status == 1
+    assert (await shell.run("proof", "verify", str(file), "--genesis", str(genesis))).status == 1
 
 
 async def test_S7_commands_register_an_exit_address_and_withdraw(shell: Shell) -> None:
     options = ("--from", "alice", "--to", "0x" + PAYEE.hex().upper())
-    assert (await shell.run_json("tx", "set-exit", *options)).result["status"] == "committed"
+    assert (await shell.run_json("bridge", "set-exit", *options)).result["status"] == "committed"
     alice = next(account for account in shell.node.network.accounts if account.name == "alice")
     assert shell.node.engine.get_system_value(f"exit/{alice.address.hex()}") == PAYEE
-    assert "NO_BRIDGE" in (await shell.run_json("tx", "withdraw", *options, "--amount", "1")).result["reason"]
-    assert (await shell.run_json("tx", "set-exit", "--from", "alice", "--to", "bob")).status == 2
+    assert (await shell.run_json("bridge", "set-exit", "--from", "alice", "--to", "bob")).status == 2

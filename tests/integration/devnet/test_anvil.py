@@ -306,7 +306,7 @@ async def test_A37_anvil_builds_the_same_blocks_whatever_it_has_discarded() -> N
 @pytest.mark.slow
 async def test_A38_adapter_by_url_is_rebuilt_after_restarts_and_pruning(tmp_path: Path) -> None:
     def start_adapter(address: str) -> tuple[subprocess.Popen[bytes], str]:
-        command = [sys.executable, "-m", "sequencer", "adapter", "anvil", "--json", "--listen", address]
+        command = [sys.executable, "-m", "sequencer", "node", "adapter", "anvil", "--json", "--listen", address]
         process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
         stack.callback(process.kill)
         assert process.stdout is not None

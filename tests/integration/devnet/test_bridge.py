@@ -96,7 +96,8 @@ async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_d
 def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:
     assert cli("bridge", "deposit", "alpha", "2ether", "--to", "alice")["status"] == "committed"
     assert cli("bridge", "force", ROOT / "docs/examples/bundles/swap.json")["status"] == "committed"
-    assert cli("bridge", "withdraw", "alpha", "1.5ether", "--from", "alice")["ether"] == "1.5"
+    assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "pending"
+    assert cli("bridge", "withdraw", "alpha", "1ether", "--from", "alice")["ether"] == "1.5"
     assert cli("bridge", "withdraw")["status"] == "nothing_due"
     assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
     assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
@@ -110,7 +111,7 @@ def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, c
     assert status["frozen"]
     payee = "0x" + get_address(by_file).hex()
     source = ("--rpc", story.devnet.get_url("full0"), "--epoch", status["anchored_epochs"] - 1)
-    cli("proof", "solvency", "--address", payee, "--asset", "eth", "--out", saved, *source)
+    cli("proof", "get", "solvency", "--address", payee, "--asset", "eth", "--out", saved, *source)
     story.devnet.kill("full0")
     assert cli("bridge", "exit", "--to", payee, "--proof", saved)["ether"] == "20000"
     arguments = ("bridge", "exit", "--private-key", by_home.hex(), "--home", story.devnet.get_home("full0"))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -47,7 +48,9 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
 
     def read() -> tuple[int, int]:
         counter = devnet.call(url, "seq_getState", rollup=rollup, key="counter/visits")["value"]
-        return int(counter), int(str(run("balance", "bob", "--rollup", "alpha", "--asset", "gold")["alpha/gold"]))
+        return int(counter), int(
+            str(run("account", "balance", "bob", "--rollup", "alpha", "--asset", "gold")["alpha/gold"])
+        )
 
     counter, gold = read()
     assert counter == 100
@@ -57,11 +60,11 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
 
     # From here on, the client does not have the plug-in.
     monkeypatch.delitem(devnet.environment, "PYTHONPATH")
-    aborted = run("bundle", "send", draft)
+    aborted = json.loads(devnet.run("bundle", "send", str(draft), "--rpc", url, "--json").stdout)
     assert (aborted["status"], aborted["reason"]) == ("aborted", f"NO:{rollup}:LIMIT_REACHED@legs[0].operations[0]")
     assert read() == (700, gold + 7)
-    run("proof", "state", "--rollup", rollup, "--key", "counter/visits", "--out", proof)
-    assert devnet.run("verify", str(proof), "--genesis", str(directory / "net/genesis.bin")).returncode == 0
+    run("proof", "get", "state", "--rollup", rollup, "--key", "counter/visits", "--out", proof)
+    assert devnet.run("proof", "verify", str(proof), "--genesis", str(directory / "net/genesis.bin")).returncode == 0
 
 
 @pytest.mark.slow

@@ -98,7 +98,7 @@ def test_A23_data_leg_that_an_executor_decided_is_served_from_disk_at_the_decisi
     with start_devnet(tmp_path, "--validators", "1", "--rollups", "feed:data,delta:executors=1", *home) as first:
         joint = first.run_json("bundle", "send", str(tmp_path / "draft.json"))
         assert joint["status"] == "committed"
-        last = first.run_json("data", "publish", "feed", "hello")
+        last = first.run_json("bundle", "publish", "feed", "hello")
         first.stop(signal.SIGINT)
 
     async def read(url: str) -> list[tuple[bytes, ...]]:

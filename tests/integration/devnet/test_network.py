@@ -89,7 +89,7 @@ def test_transaction_sent_to_a_full_node_commits(devnet: DevnetProcess) -> None:
     url = devnet.ready["full_nodes"][0]["rpc"]
     assert devnet.run_json("status", "--rpc", url)["role"] == "full"
     arguments = ("--from", "bob", "--to", "dave", "--amount", "3", "--rpc", url)
-    assert devnet.run_json("tx", "send", *arguments)["status"] == "committed"
+    assert devnet.run_json("account", "send", *arguments)["status"] == "committed"
 
 
 async def test_transaction_sent_to_every_validator_executes_once(devnet: DevnetProcess) -> None:
@@ -143,9 +143,12 @@ def test_encrypted_bundle_commits_through_a_full_node_while_a_validator_is_stopp
 
 
 def test_receipt_of_a_transfer_verifies_against_the_genesis_file(devnet: DevnetProcess, tmp_path: Path) -> None:
-    sent = devnet.run_json("tx", "send", "--from", "carol", "--to", "dave", "--amount", "3")
-    devnet.run_json("receipt", sent["id"], "--out", str(tmp_path / "receipt"))
-    assert devnet.run_json("verify", str(tmp_path / "receipt"), "--genesis", devnet.ready["genesis"])["verified"] == 1
+    sent = devnet.run_json("account", "send", "--from", "carol", "--to", "dave", "--amount", "3")
+    devnet.run_json("proof", "receipt", sent["id"], "--out", str(tmp_path / "receipt"))
+    assert (
+        devnet.run_json("proof", "verify", str(tmp_path / "receipt"), "--genesis", devnet.ready["genesis"])["verified"]
+        == 1
+    )
 
 
 def test_nodes_agree_on_the_commitment_of_a_height(devnet: DevnetProcess) -> None:

@@ -47,9 +47,16 @@ async def run(client: Client, command: str) -> int:
 
 
 async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["keys", "new", "erin", "--json"]) == 0
-    send = "tx send --from erin --to bob --amount 5 --channel 3 --sequence 0"
-    commands = (send, "faucet erin", send, send, "tx pay --from bob --to erin --amount 7", "balance erin --asset gold")
+    assert main(["account", "new", "erin", "--json"]) == 0
+    send = "account send --from erin --to bob --amount 5 --channel 3 --sequence 0"
+    commands = (
+        send,
+        "account faucet erin",
+        send,
+        send,
+        "account pay --from bob --to erin --amount 7",
+        "account balance erin --asset gold",
+    )
     assert [await run(client, command) for command in commands] == [2, 0, 0, 2, 0, 0]
     _, unfunded, funds, sent, repeated, paid, balance = map(json.loads, capsys.readouterr().out.splitlines())
     assert (unfunded["error"], repeated["error"]) == ("UNFUNDED", "SEQUENCE_USED")
@@ -61,7 +68,7 @@ async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.
 async def test_identical_concurrent_commands_each_pay(cluster: NodeCluster, client: Client) -> None:
     async with trio.open_nursery() as nursery:
         for _ in range(4):
-            nursery.start_soon(run, client, "tx send --from alice --to bob --amount 5")
+            nursery.start_soon(run, client, "account send --from alice --to bob --amount 5")
     assert await cluster.get_gold("val0", "bob") == 1_000_020
 
 
@@ -156,7 +163,7 @@ async def test_timeout_reports_the_id(
     client: Client, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.cli.bundle.WAIT_SECONDS", 0)
-    assert await run(client, "tx send --from alice --to bob --amount 1 --sequence 5") == 2
+    assert await run(client, "account send --from alice --to bob --amount 1 --sequence 5") == 2
     error = json.loads(capsys.readouterr().out)
     assert error["error"] == "not_final"
     assert (await client.get_receipt(bytes.fromhex(error["id"][2:]))).status == "pending"

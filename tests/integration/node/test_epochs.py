@@ -53,17 +53,17 @@ async def test_E8_clients_verify_across_epochs_and_a_restart_of_all_validators(
                 pass
     path, genesis = tmp_path / "receipt", tmp_path / "val0" / "genesis.bin"
     item_id, url = "0x" + receipt.bundle_id.hex(), client.endpoint.url
-    assert (await run("receipt", item_id, "--out", path, "--genesis", genesis, "--rpc", url))[0] == 0
-    assert (await run("light", "--rpc", url))[1]["validators"] == list(cluster.names)
-    assert (await run("proof", "state", "--rollup", "alpha", "--key", "k", "--out", tmp_path / "state", "--rpc", url))[
-        0
-    ] == 0
+    assert (await run("proof", "receipt", item_id, "--out", path, "--genesis", genesis, "--rpc", url))[0] == 0
+    assert (await run("proof", "sync", "--rpc", url))[1]["validators"] == list(cluster.names)
+    assert (
+        await run("proof", "get", "state", "--rollup", "alpha", "--key", "k", "--out", tmp_path / "state", "--rpc", url)
+    )[0] == 0
     assert (await cluster.get_metrics("val0", "sequencer_epoch "))[0] >= 2
     await cluster.kill()
-    status, result = await run("verify", path, "--genesis", genesis)
+    status, result = await run("proof", "verify", path, "--genesis", genesis)
     assert (status, result["epoch"]) == (0, receipt.certificate.epoch)
-    assert (await run("verify", tmp_path / "state", "--genesis", genesis))[0] == 0
-    assert (await run("verify", tmp_path / "state", "--genesis", genesis, "--max-age", 0))[0] == 1
+    assert (await run("proof", "verify", tmp_path / "state", "--genesis", genesis))[0] == 0
+    assert (await run("proof", "verify", tmp_path / "state", "--genesis", genesis, "--max-age", 0))[0] == 1
     assert any(entry["event"] == "epoch_started" for entry in cluster.read_log("val0"))
 
 

@@ -56,7 +56,7 @@ async def wait_for_evidence(cluster: NodeCluster, name: str) -> Any:
 def verify_file(path: Path, genesis: Path) -> tuple[int, dict[str, Any]]:
     out = StringIO()
     with redirect_stdout(out), redirect_stderr(StringIO()):
-        status = main(["verify", str(path), "--genesis", str(genesis), "--json"])
+        status = main(["proof", "verify", str(path), "--genesis", str(genesis), "--json"])
     return status, dict(json.loads(out.getvalue().splitlines()[0]))
 
 

@@ -143,10 +143,10 @@ def follow_guide() -> None:
     hosts.assign("d", 40, "d.example.org")  # The full node follows only d, so it must resolve the name again.
     hosts.stop("c")
     hosts.assign("c", 30, "c2.example.org")  # The running validators know only the old name.
-    run(on("c", "sequencer config set --home net/c rpc.listen [::1]:21003"))
+    run(on("c", "sequencer node config set --home net/c rpc.listen [::1]:21003"))
     hosts.follow("Moving a validator")
     hosts.finalize_bundle()
-    assert hosts.query("c", "validators")["validators"][2]["open"]["address"] == "/dns/c2.example.org/tcp/21002"
+    assert hosts.query("c", "query validators")["validators"][2]["open"]["address"] == "/dns/c2.example.org/tcp/21002"
 
 
 if __name__ == "__main__":

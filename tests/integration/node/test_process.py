@@ -125,6 +125,15 @@ def test_node_command_prints_its_address_and_stops_on_sigterm(home: Path) -> Non
         assert running.wait(30) == 0
 
 
+def test_production_node_imports_no_test_tools(home: Path) -> None:
+    command = [sys.executable, "-X", "importtime", "-m", "sequencer", "node", "--home", str(home), "--json"]
+    result = subprocess.run(
+        [*command, "--stop-when-stdin-closes"], input="", capture_output=True, text=True, timeout=60, check=True
+    )
+    assert " sequencer.node.node\n" in result.stderr
+    assert "sequencer.testing" not in result.stderr
+
+
 def test_key_that_does_not_match_the_genesis_prevents_startup(home: Path) -> None:
     write_key(home / "keys" / "consensus.pem", bytes(32))
     rejected = start(home)

@@ -32,7 +32,7 @@ async def test_A24_A12_false_burn_leaves_pool_and_reserves_intact_and_is_logged(
         receipt = await client.send_and_wait(sign_bundle(builder.build(alice, 0, 0, decide_within=256), [alice]), 60)
         pool = await client.call("seq_getState", {"rollup": "beta", "key": "pool/gold-silver/silver"})
         proof = await client.call("seq_getProof", {"kind": "state", "rollup": "system", "key": "reserve/3/gold"})
-        await trio.to_thread.run_sync(main, ["reserves", "gold", "--rpc", client.endpoint.url, "--json"])
+        await trio.to_thread.run_sync(main, ["query", "reserves", "gold", "--rpc", client.endpoint.url, "--json"])
 
     assert (receipt.reason, pool["value"]) == ("RESERVE:gamma", "100000000")
     held = sum(int(value) for key, value in cluster.genesis.get_rollup(3).state if key.startswith("balance/gold/"))

@@ -26,11 +26,11 @@ async def test_L7_queries_for_pruned_data_report_the_oldest_height(
     assert node.addresses is not None
     out = ("--out", str(tmp_path / "proof"))
     for command in (
-        ("receipt", item_id, *out),
+        ("proof", "receipt", item_id, *out),
         ("bundle", "trace", item_id),
-        ("proof", "outcome", "--id", item_id, *out),
-        ("proof", "inclusion", "--id", item_id, *out),
-        ("proof", "list", "--rollup", "alpha", "--height", "1", *out),
+        ("proof", "get", "outcome", "--id", item_id, *out),
+        ("proof", "get", "inclusion", "--id", item_id, *out),
+        ("proof", "get", "list", "--rollup", "alpha", "--height", "1", *out),
     ):
         assert await trio.to_thread.run_sync(main, [*command, "--rpc", node.addresses.rpc]) == 2
         assert re.search(r"pruned.*oldest height.* \d+", capsys.readouterr().err)

@@ -185,8 +185,8 @@ async def test_plaintext_with_a_nonce_hides_its_sender_and_outlives_its_encrypte
 
 def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetProcess) -> None:
     command = (
-        "evm",
         "bundle",
+        "send",
         "--encrypt",
         "--payer",
         "bob",
@@ -213,8 +213,24 @@ async def test_unknown_rollup_and_expired_bundle_are_refused(client: EvmClient) 
 def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) -> None:
     address = "0x" + "09" * 20
     expected = {"address": address, "evm-a/wei": str(10**20), "evm-b/wei": str(10**20)}
-    assert devnet.run_json("faucet", address) == expected
-    assert devnet.run_json("balance", address) == expected
+    assert devnet.run_json("account", "faucet", address) == expected
+    assert devnet.run_json("account", "balance", address) == expected
+
+
+def test_account_commands_move_ether_and_tokens_but_not_through_an_address_without_code(devnet: DevnetProcess) -> None:
+    payee, key = "0x" + "0c" * 20, ("--private-key", KEY.hex())
+    creation = ("--leg", "evm-b", "--create", "Token", "Gold", "GLD", "0x" + OWNER.hex(), "9")
+    token = devnet.run_json("bundle", "send", *key, *creation)["legs"][0]["contract"]
+    send = ("account", "send", *key, "--to", payee, "--amount")
+    devnet.run_json(*send, "2gwei")
+    devnet.run_json(*send, "4", "--asset", token, "--rollup", "902")
+    assert devnet.run_json("account", "balance", payee) == {
+        "address": payee,
+        "evm-a/wei": "2000000000",
+        "evm-b/wei": "0",
+    }
+    assert devnet.run_json("account", "balance", payee, "--asset", token, "--rollup", "evm-b")["evm-b/token"] == "4"
+    assert "has no code on evm-a" in devnet.run(*send, "4", "--asset", payee).stderr
 
 
 async def test_simultaneous_faucet_calls_all_pay(devnet: DevnetProcess, client: EvmClient) -> None:
@@ -246,7 +262,7 @@ def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet:
     }
     assert "chain id 902 at /evm/evm-b" in devnet.run("status").stdout
     legs = [word for name in ("evm-a", "902") for word in ("--leg", name, "0x" + OWNER.hex(), "--value", "1gwei")]
-    result = devnet.run_json("evm", "bundle", "--private-key", KEY.hex(), *legs)
+    result = devnet.run_json("bundle", "send", "--private-key", KEY.hex(), *legs)
     assert (result["status"], [leg["rollup"] for leg in result["legs"]]) == ("committed", ["evm-a", "evm-b"])
     assert "fee " not in devnet.run("bundle", "trace", result["id"]).stdout
     while (block := devnet.wait_for_event("block"))["height"] < result["height"]:

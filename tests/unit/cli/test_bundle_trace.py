@@ -21,9 +21,9 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
         ("delta", "0x12"),
         ("alpha", "yes"),
         ("height 8", "delta", "yes", "executor-0, executor-1"),
-        ("height 9", "delta", "no (TOO_LOW@legs[1].conditions[0])", "executor-0, executor-2"),
+        ("height 9", "delta", "no (condition 0 of leg 1: the amount is too low)", "executor-0, executor-2"),
         ("height 9", "aborted"),
-        ("delta", "TOO_LOW", "legs[1].conditions[0]"),
+        ("delta refused condition 0 of leg 1: the amount is too low.",),
     ]
     for step, facts in zip(format_steps(receipt), expected, strict=True):
         assert all(fact in step for fact in facts), step
@@ -39,9 +39,10 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
         ({"status": "expired"}, ["window"]),
         ({"status": "replaced", "replaced_by": "0x77"}, ["0x77", "sequence"]),
         ({"status": "replaced", "replaced_by": None}, ["Another", "sequence"]),
-        ({"status": "inadmissible", "reason": "SEQUENCE_GAP"}, ["SEQUENCE_GAP", "ordered"]),
+        ({"status": "inadmissible", "reason": "SEQUENCE_GAP"}, ["sequence gap", "ordered"]),
         ({"status": "aborted", "reason": "TIMEOUT:gamma"}, ["gamma", "verdict"]),
         ({"status": "aborted", "reason": "SUSPENDED:gamma"}, ["gamma", "suspended"]),
+        ({"status": "aborted", "reason": "NO:b:MY_CODE@legs[1].entries[0]"}, ["b refused entry 0 of leg 1: my code."]),
         ({"status": "aborted", "reason": "DEP:ab12"}, ["dependency", "ab12"]),
         ({"status": "pending", "ordered_at": None}, ["waiting", "ordered"]),
         ({"status": "pending", "ordered_at": {"height": 1}, "deadline": 9}, ["waiting", "height 9"]),

@@ -1,4 +1,4 @@
-"""The `keys` commands, and genesis allocations for keys and addresses."""
+"""The commands that manage keys, and genesis allocations for keys and addresses."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def _keyring(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("name", ["erin", "../erin", "0x12", ""])
 def test_taken_or_invalid_name_changes_nothing(tmp_path: Path, name: str) -> None:
-    assert main(["keys", "new", "erin"]) == 0
+    assert main(["account", "new", "erin"]) == 0
     before = {path: path.read_bytes() for path in tmp_path.iterdir()}
-    assert main(["keys", "new", name]) == 2
+    assert main(["account", "new", name]) == 2
     assert {path: path.read_bytes() for path in tmp_path.iterdir()} == before
 
 
@@ -36,13 +36,13 @@ def test_imported_keys_are_listed_without_their_passphrase(
 ) -> None:
     seed = bytes(range(32))
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"0x{seed.hex()}\n".encode())))
-    assert main(["keys", "import", "plain"]) == 0
+    assert main(["account", "import", "plain"]) == 0
     monkeypatch.setenv("SEQUENCER_PASSPHRASE", "secret")
-    assert main(["keys", "import", "locked", str(tmp_path / "plain.pem")]) == 0
+    assert main(["account", "import", "locked", str(tmp_path / "plain.pem")]) == 0
     monkeypatch.delenv("SEQUENCER_PASSPHRASE")
     assert "ENCRYPTED" in (tmp_path / "locked.pem").read_text()
     assert read_key(tmp_path / "locked.pem", b"secret") == seed
-    assert main(["keys", "list", "--json"]) == 0
+    assert main(["account", "list", "--json"]) == 0
     keys = json.loads(capsys.readouterr().out.splitlines()[-1])["keys"]
     address = "0x" + Account(seed).address.hex()
     assert {key["name"]: key["address"] for key in keys} == {"locked": address, "plain": address}
@@ -53,7 +53,7 @@ def init(home: Path, *allocations: str) -> int:
 
 
 def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
-    assert main(["keys", "new", "erin"]) == 0
+    assert main(["account", "new", "erin"]) == 0
     erin, other = Account(read_key(tmp_path / "erin.pem")).address, bytes(32)
     assert init(tmp_path / "net", "erin,fees=5,beta/usd=7", "erin,fees=1", f"0x{other.hex()}") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -41,6 +42,14 @@ def test_every_command_has_help(path: tuple[str, ...], capsys: pytest.CaptureFix
     assert capsys.readouterr().out.startswith(" ".join(["Usage: sequencer", *path]))
 
 
+def test_help_lists_each_of_at_most_17_commands_in_one_section(capsys: pytest.CaptureFixture[str]) -> None:
+    main(["--help"])
+    sections = re.split(r"\n(?:Run|Use|Test):\n", capsys.readouterr().out)[1:]
+    listed = re.findall(r"(?m)^  (\w+)", "".join(sections))
+    assert sorted(listed) == sorted(path[0] for path in list_commands() if len(path) == 1)
+    assert len(listed) <= 17
+
+
 def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
     assert (main(["--version"]), capsys.readouterr().out) == (0, f"{__version__}\n")
 
@@ -51,7 +60,7 @@ def test_missing_command_prints_help_to_stderr_and_exits_2(capsys: pytest.Captur
 
 
 @pytest.mark.parametrize(
-    "line", ["dance", "--dance", "node", "status extra", "tx", "tx dance", "devnet --validators x", "example"]
+    "line", ["dance", "--dance", "node", "status extra", "account", "account dance", "devnet --validators x", "example"]
 )
 def test_usage_error_prints_one_line_and_exits_2(line: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(line.split()) == 2

@@ -1,4 +1,4 @@
-"""`receipt` and `proof` do not trust the node from which they download."""
+"""The `proof` commands do not trust the node from which they download."""
 
 from __future__ import annotations
 
@@ -43,5 +43,5 @@ def test_forged_or_unrelated_proof_is_not_saved(
     with pytest.raises(VerificationError):
         commands.receipt(item_id, tmp_path / "out")
     with pytest.raises(VerificationError):
-        commands.proof("outcome", tmp_path / "out", item_id)
+        commands.get("outcome", tmp_path / "out", item_id)
     assert not (tmp_path / "out").exists()

@@ -82,7 +82,7 @@ def test_load_duration_must_be_positive_and_finite(seconds: float) -> None:
         (["simulate", "--powers", "1,1,1,0"], "4294967295"),
         (["simulate", "--powers", "1,1,1,4294967296"], "4294967295"),
         (["node", "--home", "no-such-home"], "no-such-home"),
-        (["verify", "no-such-file", "--genesis", "no-such-genesis"], "no-such-genesis"),
+        (["proof", "verify", "no-such-file", "--genesis", "no-such-genesis"], "no-such-genesis"),
         (["init", "--home", "/dev/null", "--validators", "a=127.0.0.1:21500"], "/dev/null"),
     ],
 )

@@ -1,4 +1,4 @@
-"""`sequencer verify` checks binary and JSON evidence without network access."""
+"""`sequencer proof verify` checks binary and JSON evidence without network access."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def genesis(tmp_path: Path) -> Path:
 
 def verify(path: Path, genesis: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, list[dict[str, Any]]]:
     """Run the command and return its exit code and per-file results."""
-    status = main(["verify", str(path), "--genesis", str(genesis), "--json"])
+    status = main(["proof", "verify", str(path), "--genesis", str(genesis), "--json"])
     return status, [json.loads(line) for line in capsys.readouterr().out.splitlines()[:-1]]
 
 

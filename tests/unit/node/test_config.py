@@ -64,7 +64,7 @@ def test_bad_configuration_exits_2_with_one_line_that_names_the_setting(
     home: Path, line: bytes, detail: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (home / "config.toml").write_bytes(b'name = "a"\n' + line)
-    for command in (["config", "check"], ["node"]):
+    for command in (["node", "config", "check"], ["node"]):
         assert main([*command, "--home", str(home)]) == 2
         [error] = capsys.readouterr().err.splitlines()
         assert detail in error
@@ -95,15 +95,15 @@ def test_init_syncs_every_file_of_a_home(request: pytest.FixtureRequest, monkeyp
 def test_named_pipe_is_rejected_without_blocking(home: Path) -> None:
     (home / "config.toml").unlink()
     os.mkfifo(home / "config.toml")
-    assert main(["config", "check", "--home", str(home)]) == 2
+    assert main(["node", "config", "check", "--home", str(home)]) == 2
 
 
 def test_set_changes_only_its_value_and_refuses_invalid_ones(home: Path) -> None:
     path = home / "config.toml"
     path.write_text(before := "# Mine.\n" + path.read_text())
-    assert main(["config", "set", "--home", str(home), "p2p.peers.b", "[::1]:7"]) == 0
+    assert main(["node", "config", "set", "--home", str(home), "p2p.peers.b", "[::1]:7"]) == 0
     for setting in ("storage.retain_heights", "name.x", "x.y.z", "", "p2p"):
-        assert main(["config", "set", "--home", str(home), setting, "-1"]) == 2
+        assert main(["node", "config", "set", "--home", str(home), setting, "-1"]) == 2
     assert path.read_text() == before.replace("b.test:21000", "[::1]:7")
     assert read_config(home)[0].p2p.peers == {"b": HostPort("::1", 7)}
 

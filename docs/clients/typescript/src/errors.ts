@@ -28,7 +28,7 @@ export class UnknownEpochError extends VerificationError {
 export class TrustExpiredError extends Error {
   override name = "TrustExpiredError";
   constructor(epoch: bigint) {
-    super(`trust in epoch ${epoch} has expired; pass a recent \`trust\`, as \`sequencer light\` prints it`);
+    super(`trust in epoch ${epoch} has expired; pass a recent \`trust\`, as \`sequencer proof sync\` prints it`);
   }
 }
 

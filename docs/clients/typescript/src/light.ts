@@ -71,7 +71,7 @@ export function verifyCertificate(chainId: Hex, epoch: bigint, members: Member[]
 }
 
 export interface LightClientOptions {
-  /** A recent starting point, `EPOCH:0xDIGEST`, as `sequencer light` or `LightClient.trust` gives it. */
+  /** A recent starting point, `EPOCH:0xDIGEST`, as `sequencer proof sync` or `LightClient.trust` gives it. */
   trust?: string;
   /** Whether signatures stop counting after the trusting period. The default is true. */
   isExpiring?: boolean;

@@ -1,4 +1,4 @@
 """The anvil adapter, which implements the execution API of specs/execution-api.md on top of Foundry's anvil.
 
-An executor runs it in its own process by default. `sequencer adapter anvil` serves the same methods over HTTP.
+An executor runs it in its own process by default. `sequencer node adapter anvil` serves the same methods over HTTP.
 """

@@ -1,4 +1,4 @@
-"""Serve an adapter's methods over HTTP, for `sequencer adapter anvil`."""
+"""Serve an adapter's methods over HTTP, for `sequencer node adapter anvil`."""
 
 from __future__ import annotations
 

@@ -83,7 +83,7 @@ def test_E12_conflicting_certificates_convict_their_common_signers() -> None:
 
 
 class Verify:
-    """Runs `sequencer verify` with a directory of untrusted epoch changes."""
+    """Runs `sequencer proof verify` with a directory of untrusted epoch changes."""
 
     def __init__(self, directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
         self._directory, self._capsys = directory, capsys
@@ -96,7 +96,7 @@ class Verify:
         for path, data in zip(paths, files, strict=True):
             path.write_bytes(data)
         sources = ("--genesis", str(self._directory / "genesis"), "--epochs", str(self._directory / "epochs"))
-        main(["verify", *map(str, paths), *sources, *options, "--json"])
+        main(["proof", "verify", *map(str, paths), *sources, *options, "--json"])
         return [json.loads(line) for line in self._capsys.readouterr().out.splitlines()[:-1]]
 
 

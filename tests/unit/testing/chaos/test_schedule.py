@@ -4,7 +4,7 @@ import inspect
 
 import pytest
 
-from sequencer.cli.chaos import MIN_MINUTES
+from sequencer.cli.testing.chaos import MIN_MINUTES
 from sequencer.testing.chaos.schedule import DEGRADATIONS, DISRUPTIONS, draw_schedule
 from sequencer.testing.devnet import Devnet
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from sequencer.cli.reporters import TextReporter, suggest_commands
-from sequencer.cli.workloads import find_executors
+from sequencer.cli.testing.reporters import TextReporter, suggest_commands
+from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
 
 READY: dict[str, Any] = {
@@ -134,5 +134,5 @@ def test_banner_shows_the_endpoint_and_first_key_of_an_evm_rollup(capsys: pytest
     rollup = {"name": "evm-a", "vm": "evm", "kind": "embedded", "chain_id": 901, "eth_rpc": "http://node/evm/evm-a"}
     TextReporter("seed 42").on_ready({**READY, "rollups": [rollup]}, 1)
     banner = capsys.readouterr().out
-    assert "chain id 901, http://node/evm/evm-a" in banner
+    assert banner.splitlines()[2:4] == ["EVM chains", "  evm-a  chain id 901, http://node/evm/evm-a"]
     assert "0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80" in banner

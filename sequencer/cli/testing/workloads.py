@@ -9,9 +9,17 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from typer import Argument, Exit, Option
 
-from sequencer.cli.common import DEFAULT_RPC_URL, CommandError, ExitCode, JsonFlag, RpcUrl, reject_options, resolve_url
+from sequencer.cli.common import (
+    DEFAULT_RPC_URL,
+    CommandError,
+    ExitCode,
+    JsonFlag,
+    RpcUrl,
+    find_devnet,
+    reject_options,
+    resolve_url,
+)
 from sequencer.cli.output import print_diagnostic, print_result
-from sequencer.testing.devnet.ready import read_published
 
 if TYPE_CHECKING:
     from sequencer.testing.load.tracker import LoadReport
@@ -63,7 +71,7 @@ def example(
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     url = resolve_url(url)
     module = import_module(f"examples.{name}")
-    raise Exit(module.main(url, as_json, find_executors(read_published() or {}, url)))
+    raise Exit(module.main(url, as_json, find_executors(find_devnet(), url)))
 
 
 def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
@@ -96,7 +104,7 @@ def load(
     from sequencer.testing.load.mixed import run_mixed_load
 
     if not urls:
-        validators = (read_published() or {}).get("validators")
+        validators = find_devnet().get("validators")
         urls = [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
     report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, None if as_json else _print_progress)
     print_result(report.to_json(), as_json)

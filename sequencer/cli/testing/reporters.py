@@ -89,39 +89,43 @@ class TextReporter:
 
 def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, str]]]:
     directory = Path(ready["genesis"]).parent
+    l1 = ready.get("l1")
+    chains = {each["name"]: _describe_chain(each) for each in ready["rollups"] if "eth_rpc" in each}
+    yield "EVM chains", chains
+    if chains:
+        key = derive_key(0)
+        ethereum = {"Address": "0x" + get_address(key).hex(), "Private key": "0x" + key.hex(), "Mnemonic": MNEMONIC}
+        funds = "a small deposit" if l1 and l1["pid"] is None else f"{ACCOUNT_BALANCE // 10**18:,} ether"
+        yield f"Ethereum account (the first of anvil's ten, each with {funds})", ethereum
     network = {
-        "JSON-RPC": ready["rpc"],
         "Dashboard": ready["dashboard"],
-        "Chain id": ready["chain_id"],
+        "RPC": f"{ready['rpc']} (for this command line and the SDKs)",
+        "Network id": ready["chain_id"],
         "Genesis": ready["genesis"],
         "Keys": str(Path(ready["accounts"][0]["key_file"]).parent),
         "Logs": f"{directory}/*/node.log",
     }
-    yield "Network", network
-    if l1 := ready.get("l1"):
+    yield "Sequencer", network
+    if l1:
         details = {"JSON-RPC": l1["rpc"], "Chain id": str(l1["chain_id"]), "Contract": l1["contract"]}
         yield "L1" if l1["pid"] is None else f"L1 (anvil, pid {l1['pid']})", details
-    yield "Rollups", {rollup["name"]: _describe_rollup(rollup) for rollup in ready["rollups"]}
+    others = {each["name"]: f"{each['vm']} VM, {each['kind']}" for each in ready["rollups"] if "eth_rpc" not in each}
+    yield "Other rollups" if chains else "Rollups", others
     count = len(ready["validators"])
     validators = _describe_nodes(ready["validators"][:MAX_VALIDATORS_SHOWN])
     if count > MAX_VALIDATORS_SHOWN:
-        validators["..."] = f"{count - MAX_VALIDATORS_SHOWN} more (see `sequencer validators`)"
+        validators["..."] = f"{count - MAX_VALIDATORS_SHOWN} more (see `sequencer query validators`)"
     yield f"Validators (tolerates {(count - 1) // 3} faulty)", validators
     yield "Executors", _describe_nodes(ready["executors"])
     yield "Full nodes", _describe_nodes(ready["full_nodes"])
     users = {account["name"]: account["address"] for account in ready["accounts"] if account["name"] in USER_ACCOUNTS}
     yield f"Accounts ({USER_BALANCE:,} of each asset; never use these keys for real funds)", users
-    if any("eth_rpc" in rollup for rollup in ready["rollups"]):
-        key = derive_key(0)
-        ethereum = {"Address": "0x" + get_address(key).hex(), "Private key": "0x" + key.hex(), "Mnemonic": MNEMONIC}
-        funds = "a small deposit" if l1 and l1["pid"] is None else f"{ACCOUNT_BALANCE // 10**18:,} ether"
-        yield f"Ethereum account (the first of anvil's ten, each with {funds})", ethereum
     yield "Try in another terminal", dict(suggest_commands(ready))
 
 
-def _describe_rollup(rollup: Mapping[str, Any]) -> str:
-    endpoint = f", chain id {rollup['chain_id']}, {rollup['eth_rpc']}" if "eth_rpc" in rollup else ""
-    return f"{rollup['vm']} VM, {rollup['kind']}{endpoint}"
+def _describe_chain(rollup: Mapping[str, Any]) -> str:
+    client = "" if rollup["kind"] == "embedded" else f", executed by {rollup['vm']}"
+    return f"chain id {rollup['chain_id']}, {rollup['eth_rpc']}{client}"
 
 
 def _describe_nodes(nodes: Sequence[Mapping[str, Any]]) -> dict[str, str]:

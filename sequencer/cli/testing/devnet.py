@@ -1,34 +1,30 @@
-"""The commands that run nodes: `devnet` for a whole local network and `node` for a single node."""
+"""The `devnet` command, which runs a local network with one process for each node."""
 
 from __future__ import annotations
 
-import gc
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
-from typer import Exit, Option
+from typer import Option
 
-from p2p.lazy_imports import defer_imports
-from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import (
     Allocations,
     FreezeDelay,
     GenesisParameters,
     JsonFlag,
     L1Key,
-    NodeHome,
-    PassphraseFile,
     Retain,
     RetainBytes,
     Rollups,
     StateFiles,
+    StopWhenStdinCloses,
     find_cause,
     get_reason,
     reject_options,
@@ -36,16 +32,16 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.evm import parse_key
 from sequencer.cli.keyring import resolve_allocation
-from sequencer.cli.output import prepare_standard_streams, print_diagnostic, print_json
-from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
+from sequencer.cli.node import load_mutant, run_node
+from sequencer.cli.output import prepare_standard_streams
+from sequencer.node.signals import defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.devnet.temporary import temporary_directory
 
 DEFAULT_VALIDATORS = 4
 MAX_START_ATTEMPTS = 3
 RESTART_COMMAND = (sys.executable, "-c", f"from {__name__} import run_restarted_child; run_restarted_child()")
 """Runs a devnet's node in a new interpreter. It is not a subcommand, so `sequencer node` has no fault controls."""
-StopWhenStdinCloses = Annotated[bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")]
+TESTING = "Options for protocol testing"
 
 
 def devnet(
@@ -55,7 +51,8 @@ def devnet(
     genesis_state: StateFiles = None,
     param: GenesisParameters = None,
     epoch_seconds: Annotated[
-        float | None, Option(metavar="N", min=0.5, max=86_400, help="Length of an epoch (default 3600).")
+        float | None,
+        Option(metavar="N", min=0.5, max=86_400, help="Length of an epoch (default 3600).", rich_help_panel=TESTING),
     ] = None,
     l1: Annotated[
         str | None,
@@ -68,7 +65,9 @@ def devnet(
     ] = None,
     l1_key: L1Key = None,
     freeze_delay: FreezeDelay = None,
-    full_nodes: Annotated[int, Option(metavar="N", help="Number of non-voting full nodes.")] = 0,
+    full_nodes: Annotated[
+        int, Option(metavar="N", help="Number of non-voting full nodes.", rich_help_panel=TESTING)
+    ] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
     seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
@@ -76,18 +75,33 @@ def devnet(
     retain_bytes: RetainBytes = None,
     ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
     durability: Annotated[
-        Literal["fsync", "os"] | None, Option(help="Sync writes (default), or leave them to the OS.")
+        Literal["fsync", "os"] | None,
+        Option(help="Sync writes (default), or leave them to the OS.", rich_help_panel=TESTING),
     ] = None,
-    gossip: Annotated[bool | None, Option(help="Gossip transactions between nodes (default).")] = None,
-    allow_peer: Annotated[list[str] | None, Option(metavar="ID", help="Always accept this peer. Repeatable.")] = None,
+    gossip: Annotated[
+        bool | None, Option(help="Gossip transactions between nodes (default).", rich_help_panel=TESTING)
+    ] = None,
+    allow_peer: Annotated[
+        list[str] | None, Option(metavar="ID", help="Always accept this peer. Repeatable.", rich_help_panel=TESTING)
+    ] = None,
     disable_lane: Annotated[
-        list[str] | None, Option(metavar="NAME", help="Stop this validator from batching transactions. Repeatable.")
+        list[str] | None,
+        Option(
+            metavar="NAME", help="Stop this validator from batching transactions. Repeatable.", rich_help_panel=TESTING
+        ),
     ] = None,
     misbehave: Annotated[
         list[str] | None,
-        Option(metavar="NAME=BEHAVIOUR", help="Make a validator or an executor Byzantine. Repeatable."),
+        Option(
+            metavar="NAME=BEHAVIOUR",
+            help="Make a validator or an executor Byzantine. Repeatable.",
+            rich_help_panel=TESTING,
+        ),
     ] = None,
-    mutant: Annotated[str | None, Option(metavar="NAME", help="Give every node a known bug, to test checkers.")] = None,
+    mutant: Annotated[
+        str | None,
+        Option(metavar="NAME", help="Give every node a known bug, to test checkers.", rich_help_panel=TESTING),
+    ] = None,
     stop_when_stdin_closes: StopWhenStdinCloses = False,
     as_json: JsonFlag = False,
 ) -> None:
@@ -97,6 +111,8 @@ def devnet(
     network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1 or
     --seed.
     """
+    from sequencer.testing.devnet.temporary import temporary_directory
+
     allocations = tuple(map(resolve_allocation, alloc or ()))
     if epoch_seconds is not None:
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
@@ -105,7 +121,7 @@ def devnet(
     with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
         import trio
 
-        from sequencer.cli.reporters import JsonReporter, TextReporter
+        from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.client_services import check_client
         from sequencer.node.process import preload
         from sequencer.testing.devnet.anvil import DEFAULT_PORT
@@ -146,7 +162,7 @@ def devnet(
             retain_heights=retain,
             mutant=mutant or "",
         )
-        _load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
+        load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
         is_resumed = is_devnet(directory)
         if is_resumed:
             config = check_genesis_options(
@@ -223,79 +239,4 @@ def run_restarted_child() -> None:
 
 
 def _run_child(home: Path) -> int:
-    return run_guarded(lambda: _run_node(home, None, True, as_json=True, is_supervised=True), as_json=True)
-
-
-def node(
-    home: NodeHome,
-    passphrase_file: PassphraseFile = None,
-    stop_when_stdin_closes: StopWhenStdinCloses = False,
-    as_json: JsonFlag = False,
-) -> None:
-    """Run a validator, full node or executor.
-
-    The node runs until Ctrl-C or SIGTERM. Its settings are in config.toml in the home directory.
-    """
-    _run_node(home, passphrase_file, stop_when_stdin_closes, as_json=as_json, is_supervised=False)
-
-
-@handle_node_signals()
-def _run_node(
-    home: Path, passphrase_file: Path | None, stop_when_stdin_closes: bool, *, as_json: bool, is_supervised: bool
-) -> None:
-    # structlog imports rich for its console renderer, but a node logs only JSON.
-    with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
-        from sequencer.node.home.home import read_home
-        from sequencer.node.node import NodeAddresses, NodeHooks
-        from sequencer.node.process import preload, run_process
-
-        node_home = read_home(home, read_passphrase(passphrase_file))
-        preload()
-    name = node_home.config.name
-
-    def announce(addresses: NodeAddresses) -> None:
-        if as_json:
-            hosts = dict(addresses.hosts)
-            print_json({"event": "listening", "rpc": addresses.rpc, "p2p": hosts})
-        else:
-            print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
-        if addresses.observer_reason is not None:
-            print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
-
-    config, hooks, on_input = node_home.config, NodeHooks(), None
-    if is_supervised:
-        from sequencer.testing.devnet.faults.injector import FaultInjector
-
-        injector = FaultInjector()
-        hooks, on_input = NodeHooks(injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
-    if config.devnet.behaviours or config.executor.behaviour:
-        from sequencer.testing.byzantine.node_hooks import add_behaviours
-
-        hooks = add_behaviours(hooks, node_home)
-    with _load_mutant(config.devnet.mutant, "devnet.mutant"):
-        status = run_process(
-            node_home, announce, is_stdin_watched=stop_when_stdin_closes, hooks=hooks, on_input=on_input
-        )
-    raise Exit(status)
-
-
-def _load_mutant(name: str, setting: str) -> AbstractContextManager[None]:
-    """Return a context in which this process has the named bug, or no bug if the name is empty."""
-    if not name:
-        return nullcontext()
-    from sequencer.testing.simulation.mutants.catalogue import MUTANTS
-
-    if name not in MUTANTS:
-        raise LocalError(f"{setting}: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
-    return MUTANTS[name].apply()
-
-
-@contextmanager
-def _permanent_allocations() -> Iterator[None]:
-    """Keep the garbage collector from scanning objects that live as long as the process, such as modules."""
-    gc.disable()
-    try:
-        yield
-        gc.freeze()
-    finally:
-        gc.enable()
+    return run_guarded(lambda: run_node(home, None, True, as_json=True, is_supervised=True), as_json=True)

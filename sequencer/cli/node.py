@@ -1,0 +1,191 @@
+"""The `node` command, which runs one node, and its subcommands for the node's settings and execution client."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from typer import Argument, Context, Exit, Option, Typer
+
+from p2p.lazy_imports import defer_imports
+from sequencer.api.keys import read_passphrase
+from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
+from sequencer.cli.output import print_diagnostic, print_json, print_result
+from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
+from sequencer.protocol.errors import LocalError
+
+if TYPE_CHECKING:
+    from sequencer.node.home.config import NodeConfig
+
+app = Typer(subcommand_metavar="[COMMAND [ARGS]...]")
+config_app = Typer(help="Check, edit and document a node's config.toml.")
+adapter_app = Typer(help="Serve the execution API for an executor.")
+app.add_typer(config_app, name="config")
+app.add_typer(adapter_app, name="adapter")
+
+
+@app.callback(invoke_without_command=True)
+def node(
+    context: Context,
+    home: Annotated[Path | None, Option(metavar="DIR", help="The node's home directory, created by `init`.")] = None,
+    passphrase_file: PassphraseFile = None,
+    stop_when_stdin_closes: StopWhenStdinCloses = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run a validator, full node or executor.
+
+    The node runs until Ctrl-C or SIGTERM. Its settings are in config.toml in the home directory.
+    """
+    if context.invoked_subcommand is not None:
+        if home or passphrase_file or stop_when_stdin_closes or as_json:
+            raise CommandError("put the options after the subcommand, as in `sequencer node config check --home DIR`")
+    elif home is None:
+        raise CommandError("pass --home DIR, a directory that `sequencer init` created (see --help)")
+    else:
+        run_node(home, passphrase_file, stop_when_stdin_closes, as_json=as_json, is_supervised=False)
+
+
+@handle_node_signals()
+def run_node(
+    home: Path, passphrase_file: Path | None, stop_when_stdin_closes: bool, *, as_json: bool, is_supervised: bool
+) -> None:
+    """Run a node in this process, and exit with its status. A supervised node takes faults from standard input."""
+    # structlog imports rich for its console renderer, but a node logs only JSON.
+    with _permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
+        from sequencer.node.home.home import read_home
+        from sequencer.node.node import NodeAddresses, NodeHooks
+        from sequencer.node.process import preload, run_process
+
+        node_home = read_home(home, read_passphrase(passphrase_file))
+        preload()
+    name = node_home.config.name
+
+    def announce(addresses: NodeAddresses) -> None:
+        if as_json:
+            hosts = dict(addresses.hosts)
+            print_json({"event": "listening", "rpc": addresses.rpc, "p2p": hosts})
+        else:
+            print_diagnostic(f"{name} is listening: RPC {addresses.rpc}, p2p {', '.join(addresses.hosts.values())}")
+        if addresses.observer_reason is not None:
+            print_diagnostic(f"warning: {name} is an observer and will not sign: {addresses.observer_reason}", "yellow")
+
+    config, hooks, on_input = node_home.config, NodeHooks(), None
+    if is_supervised:
+        from sequencer.testing.devnet.faults.injector import FaultInjector
+
+        injector = FaultInjector()
+        hooks, on_input = NodeHooks(injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
+    if config.devnet.behaviours or config.executor.behaviour:
+        from sequencer.testing.byzantine.node_hooks import add_behaviours
+
+        hooks = add_behaviours(hooks, node_home)
+    with load_mutant(config.devnet.mutant, "devnet.mutant"):
+        status = run_process(
+            node_home, announce, is_stdin_watched=stop_when_stdin_closes, hooks=hooks, on_input=on_input
+        )
+    raise Exit(status)
+
+
+def load_mutant(name: str, setting: str) -> AbstractContextManager[None]:
+    """Return a context in which this process has the named bug, or no bug if the name is empty."""
+    if not name:
+        return nullcontext()
+    from sequencer.testing.simulation.mutants.catalogue import MUTANTS
+
+    if name not in MUTANTS:
+        raise LocalError(f"{setting}: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
+    return MUTANTS[name].apply()
+
+
+@contextmanager
+def _permanent_allocations() -> Iterator[None]:
+    """Keep the garbage collector from scanning objects that live as long as the process, such as modules."""
+    gc.disable()
+    try:
+        yield
+        gc.freeze()
+    finally:
+        gc.enable()
+
+
+@config_app.command()
+def check(home: NodeHome, as_json: JsonFlag = False) -> None:
+    """Validate the settings against the node's role and genesis.
+
+    The node may be running. The command reads no keys and binds no ports.
+    """
+    from sequencer.node.home.home import get_role, read_config
+
+    config, genesis = read_config(home)
+    _check_behaviours(config)
+    result = {"valid": True, "name": config.name, "role": get_role(home), "chain_id": "0x" + genesis.chain_id.hex()}
+    print_result(result, as_json)
+
+
+@config_app.command("set", context_settings={"ignore_unknown_options": True})
+def set_value(
+    setting: Annotated[str, Argument(metavar="SETTING", help="A dotted path, such as p2p.listen.")],
+    value: Annotated[str, Argument(metavar="VALUE", help="A TOML value. A string needs no quotes.")],
+    home: NodeHome,
+    as_json: JsonFlag = False,
+) -> None:
+    """Change one setting, unless the result is invalid.
+
+    Comments are preserved. The change takes effect when the node next starts.
+    """
+    from sequencer.node.home.home import change_setting
+
+    change_setting(home, setting, value, _check_behaviours)
+    print_result({setting: value}, as_json)
+
+
+@config_app.command()
+def reference() -> None:
+    """Print every setting with its description and default."""
+    from sequencer.node.home.config import NodeConfig
+    from sequencer.node.home.config_file import render_config
+
+    print(render_config(NodeConfig("NAME")), end="")
+
+
+def _check_behaviours(config: NodeConfig) -> None:
+    """Reject unknown Byzantine behaviours. The node cannot, because it does not import the test tools."""
+    if config.devnet.behaviours:
+        from sequencer.testing.byzantine.node_hooks import check_behaviours
+
+        check_behaviours(config.devnet)
+
+
+@adapter_app.command()
+def anvil(
+    listen: Annotated[str, Option(metavar="HOST:PORT", help="Port 0 picks a free port.")] = "127.0.0.1:8551",
+    as_json: JsonFlag = False,
+) -> None:
+    """Run anvil from PATH for one executor, whose executor.adapter_url names this address.
+
+    The executor supplies the genesis and the blocks. The API has no authentication, so keep the address private.
+    """
+    import trio
+
+    from p2p.addresses import HostPort
+    from p2p.errors import ConfigurationError, ListenError
+    from sequencer.node.executor.adapter.process import find_anvil
+    from sequencer.node.executor.adapter.server import serve_anvil_adapter
+
+    def announce(url: str) -> None:
+        if as_json:
+            print_json({"event": "listening", "url": url})
+        else:
+            print_diagnostic(f"the anvil adapter is listening on {url}")
+
+    find_anvil()
+    try:
+        with defer_signals() as stop:
+            serve = partial(serve_anvil_adapter, HostPort.parse(listen), announce)
+            trio.run(run_until_signal, serve, lambda: None, stop)
+    except* (ConfigurationError, ListenError, ValueError) as errors:
+        raise CommandError(f"--listen {listen}: {errors.exceptions[0]}") from None
