@@ -230,4 +230,4 @@ def describe_code(code: str) -> str:
 def describe_path(path: str) -> str:
     """Turn a path such as `legs[1].conditions[0]` into "condition 0 of leg 1"."""
     parts = re.findall(r"(\w+)s\[(\d+)\]", path.replace("entries", "entrys"))
-    return " of ".join(map(" ".join, reversed(parts))) or path or "the bundle"
+    return " of ".join(map(" ".join, reversed(parts))) or "the bundle"

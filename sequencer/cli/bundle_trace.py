@@ -85,7 +85,7 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case "evicted":
             return "The node dropped the bundle. Check its sequence number and fee balance, and send it again."
         case "inadmissible":
-            return f"The bundle was ordered but not admitted ({describe_code(code)}). It had no effect and can be sent again."
+            return f"The bundle was ordered but not admitted ({describe_code(code)}). It can be sent again."
         case "pending" if receipt["ordered_at"] is None:
             return "The bundle is waiting to be ordered."
         case "pending":

@@ -14,7 +14,7 @@ EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and th
 """The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
 TRUST_EXPIRED = (
     "cannot sync: peers have pruned the next block, and this node's newest committee is too old to vouch for a "
-    "snapshot; set sync.trust in config.toml to what `sequencer light` prints on a node that you trust"
+    "snapshot; set sync.trust in config.toml to what `sequencer proof sync` prints on a node that you trust"
 )
 
 

@@ -78,7 +78,7 @@ class SyncConfig:
     """The `[sync]` table (E13)."""
 
     trust: str = ""
-    """A recent "EPOCH:0xDIGEST", as `sequencer proof sync` prints it. A new node needs it to install a snapshot once the
+    """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it to install a snapshot once the
     genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
     """
 

@@ -10,6 +10,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from sequencer.api.errors import explain_abort
 from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.leaves import decode_leg_leaf, get_envelope_kind
@@ -24,7 +25,7 @@ MAX_BUNDLES_SHOWN = 1
 """Number of bundles described individually in a log line."""
 MAX_DESCRIBED_LEGS = 32
 """Bundles are described only in blocks with at most this many legs, because that takes an extra request."""
-MAX_REASON_LENGTH = 60
+MAX_REASON_LENGTH = 100
 MAX_PENDING_BUNDLES = 4_096
 CERTIFICATE_KINDS = frozenset((*AttestationKind, ItemKind.INBOX))
 """Item kinds that executors or validators certify. They are counted separately from transactions."""
@@ -107,7 +108,8 @@ class BlockSummarizer:
         """Yield text such as `9a31c2… alpha+beta committed` for each decided multi-leg bundle."""
         for tx in block.transactions:
             if tx.item_id in self._pending and tx.status in (Status.COMMIT, Status.ABORT):
-                outcome = "committed" if tx.status is Status.COMMIT else f"aborted: {tx.reason[:MAX_REASON_LENGTH]}"
+                reason = explain_abort(tx.reason)[:MAX_REASON_LENGTH] if tx.status is Status.ABORT else None
+                outcome = "committed" if reason is None else f"aborted: {reason}"
                 yield f"{tx.item_id.hex()[:6]}… {self._pending.pop(tx.item_id)} {outcome}"
 
 

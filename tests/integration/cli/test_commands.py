@@ -269,7 +269,7 @@ async def test_aborted_bundle_exits_1_and_its_trace_names_the_condition(shell: S
     command = await send_bundle(shell, [FALSE_CONDITION])
     trace = await shell.run_json("bundle", "trace", command.result["id"])
     assert (command.status, command.result["status"], trace.status) == (1, "aborted", 0)
-    assert all(fact in trace.result["explanation"] for fact in ("beta", "TOO_LOW", "legs[1].conditions[0]"))
+    assert all(fact in trace.result["explanation"] for fact in ("beta", "too low", "condition 0 of leg 1"))
     assert trace.result["failures"][0]["expected"] == "at least 1"
 
 

@@ -61,7 +61,7 @@ def test_aborted_bundle_is_shown_with_its_rollups_and_reason() -> None:
     line = format_block(TIMESTAMP, BlockSummarizer(NAMES).summarize(*block))
     assert "#7" in line
     assert "alpha:3  beta:1   1 committed, 1 aborted, 1 inadmissible" in line
-    assert line.endswith("bundle 020202… alpha+beta aborted: NO:beta:CONDITION@$")
+    assert line.endswith("bundle 020202… alpha+beta aborted: beta refused the bundle: the condition is false.")
 
 
 def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:
@@ -69,7 +69,7 @@ def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:
     first = summarizer.summarize(*make_block(7, [(2, Status.PENDING, "")], {"alpha": [(2, 2)], "gamma": [(2, 2)]}))
     second = summarizer.summarize(*make_block(9, [], {}, ((2, Status.ABORT, "TIMEOUT:gamma"),), certificates=3))
     assert format_block(TIMESTAMP, first).endswith("alpha:1  gamma:1   1 pending")
-    assert format_block(TIMESTAMP, second).endswith("1 aborted   bundle 020202… alpha+gamma aborted: TIMEOUT:gamma")
+    assert format_block(TIMESTAMP, second).endswith("alpha+gamma aborted: gamma gave no valid verdict by the deadline.")
 
 
 def test_block_with_only_certificates_counts_as_empty() -> None:
