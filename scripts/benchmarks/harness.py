@@ -24,6 +24,7 @@ from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import AttestationPool
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.replica.attestation.speculation import CertifiedVerdicts
+from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
 ASSET = "USD"
@@ -203,24 +204,17 @@ class ExecutionHarness:
         """
         violations = []
         for bundle_id, (key, rollups) in markers.items():
-            is_set = {self.get_state_value(rollup, key) is not None for rollup in rollups}
-            decided = self.decisions.get(bundle_id)
-            if decided is None:
+            present = [self.get_state_value(rollup, key) is not None for rollup in rollups]
+            if bundle_id not in self.decisions:
                 violations.append(f"{key}: the bundle was never decided")
-            elif is_set != {decided[1].status is Status.COMMIT}:
+            elif is_partial(present, self.decisions[bundle_id][1].status is Status.COMMIT):
                 violations.append(f"{key}: the rollup states do not match the bundle's outcome")
-        return violations + self._check_conservation()
-
-    def _check_conservation(self) -> list[str]:
-        violations = []
         for rollup in self.genesis.rollups:
-            entries = self.groups[rollup.id].engine.get_state(rollup.id).get_entries()
-            total = sum(value for key, value in entries if key.startswith("balance/") and isinstance(value, int))
-            if total != BALANCE * len(rollup.state):
-                violations.append(f"{rollup.name}: balances add up to {total}")
-        system = dict(self.validator.get_state(0).get_entries())
-        fees = sum(v for k, v in system.items() if k.startswith(("deposit/", "burned", "held")) and isinstance(v, int))
-        if fees != sum(amount for _, amount in self.genesis.fee_balances):
+            totals = sum_assets([dict(self.groups[rollup.id].engine.get_state(rollup.id).get_entries())])
+            if totals != sum_assets([dict(rollup.state)]):
+                violations.append(f"{rollup.name}: balances add up to {totals[ASSET]}")
+        fees = sum_fees(dict(self.validator.get_state(0).get_entries()))
+        if fees != sum_fees(dict(ExecutionEngine(self.genesis).get_state(0).get_entries())):
             violations.append(f"fee balances: the total, including held and burned fees, changed to {fees}")
         return violations
 

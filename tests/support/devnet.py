@@ -7,13 +7,14 @@ import os
 import signal
 import subprocess
 import sys
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import psutil
+
+from sequencer.testing.rpc import call_batch
 
 STOP_TIMEOUT_SECONDS = 15
 COMMAND_TIMEOUT_SECONDS = 90
@@ -93,10 +94,7 @@ class DevnetProcess:
     @staticmethod
     def call(url: str, method: str, **parameters: object) -> Any:
         """Return the result of one RPC method, without the SDK."""
-        body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}).encode()
-        request = urllib.request.Request(url, body, {"content-type": "application/json"})
-        with urllib.request.urlopen(request, timeout=COMMAND_TIMEOUT_SECONDS) as response:
-            return json.load(response)["result"]
+        return call_batch(url, method, [parameters], COMMAND_TIMEOUT_SECONDS)[0]["result"]
 
     def close(self) -> None:
         """Kill the devnet and any remaining nodes."""

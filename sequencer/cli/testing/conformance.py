@@ -59,7 +59,7 @@ def conformance(
             from sequencer.testing.conformance.rpc.client import Client
 
             reject_options("cannot be used with --rpc", command=command, vectors=vectors)
-            checks = bind_checks(stack.enter_context(closing(Client(rpc, timeout or DEFAULT_TIMEOUT_SECONDS))))
+            checks = bind_checks(Client(rpc, timeout or DEFAULT_TIMEOUT_SECONDS))
         else:
             implementation: results.Implementation = results.call_node_handler
             if command is None:

@@ -203,7 +203,7 @@ def devnet(
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(
-                    directory, homes, children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND, access
+                    directory, [*homes], children, reporter, ready_file, started_at, is_resumed, RESTART_COMMAND, access
                 )
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 

@@ -1,5 +1,6 @@
 """Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
 
-`checker` sends the bundles of `workload` and verifies the `invariants`. For `sequencer chaos`, `runner` injects the
-faults of `schedule`, and `html_report` draws the result. `vote_audit` searches the nodes' files for equivocation.
+`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. For `sequencer chaos`, `runner`
+injects the faults of `schedule`, and `html_report` draws the result. `vote_audit` searches the nodes' files for
+equivocation.
 """

@@ -31,7 +31,10 @@ from typing import Self
 
 from sequencer.protocol.ethereum.block import Header
 from sequencer.testing.chaos.client_state import ClientStateReader
-from sequencer.testing.chaos.invariants import (
+from sequencer.testing.chaos.workload import Workload
+from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.invariants import (
     Chain,
     Invariant,
     Sample,
@@ -40,10 +43,7 @@ from sequencer.testing.chaos.invariants import (
     check_atomicity,
     check_conservation,
 )
-from sequencer.testing.chaos.rpc import CallError, call
-from sequencer.testing.chaos.workload import Workload
-from sequencer.testing.devnet.api import Devnet
-from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.rpc import CallError, call
 
 POLL_SECONDS = 0.2
 SAMPLE_SECONDS = 1.0

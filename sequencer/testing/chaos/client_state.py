@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from sequencer.testing.chaos.invariants import State
-from sequencer.testing.chaos.rpc import CallError, call
+from sequencer.testing.invariants import State
+from sequencer.testing.rpc import CallError, call
 
 MARKERS_PER_RECIPIENT = 56
 """The largest payment is then 0.04 ether."""

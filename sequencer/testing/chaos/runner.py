@@ -12,9 +12,9 @@ from functools import partial
 from typing import NamedTuple
 
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.chaos.invariants import Violation
 from sequencer.testing.chaos.schedule import FULL_NODES, ROLLUPS, VALIDATORS, Episode, Fault, Step, draw_schedule
 from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.invariants import Violation
 
 
 class Injection(NamedTuple):

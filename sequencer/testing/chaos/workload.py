@@ -26,30 +26,27 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.block import BASE_FEE
 from sequencer.protocol.ethereum.state import make_account_key
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Equals
 from sequencer.protocol.items.client_bundle import check_client_transactions, make_client_legs
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
-from sequencer.sdk.evm import SignedItem, add_plaintext_marker, bind_and_sign
+from sequencer.sdk.evm import SignedItem
 from sequencer.testing.chaos.client_state import MARKERS_PER_RECIPIENT, make_marker_key
-from sequencer.testing.chaos.invariants import Decision, Marker
-from sequencer.testing.chaos.rpc import CallError, call
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
-from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX, derive_key
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.testing.invariants import Decision, Marker
+from sequencer.testing.load.payments import EVM_GAS, NO_EXPIRY, SENDERS, sign_payments
+from sequencer.testing.rpc import CallError, call
 from sequencer.vm.discovery import find_standard_operations
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 MAX_LEGS = 3
 ABORT_PERIOD = 4
 ENCRYPTION_PERIOD = 3
 VALID_HEIGHTS = 100_000
-NO_EXPIRY = 2**40
-EVM_GAS = 60_000
 RESEND_SECONDS = 2.0
 CLIENT_START_SECONDS = 30.0
 
@@ -113,7 +110,7 @@ class Workload:
                 payer = Account(read_key(Path(entry["key_file"])))
                 sequences = call(url, "seq_getAccount", address=entry["address"])["pending_sequences"]
                 self._channels += [(payer, channel, int(sequence)) for channel, sequence in enumerate(sequences)]
-        self._evm_keys = deque(derive_key(index) for index in range(1, FAUCET_INDEX))
+        self._evm_keys = deque(derive_key(index) for index in SENDERS)
         self.evm_senders = [to_hex(get_address(key)) for key in self._evm_keys]
         self._nonces: dict[tuple[bytes, int | None], int] = {}
         executors = {node["rollup"]: node["rpc"] for node in ready["executors"]}
@@ -220,7 +217,7 @@ class Workload:
             payer, channel, sequence = self._channels.popleft()
             window = (self._height, self._height + VALID_HEIGHTS)
             header = BundleHeader(self.genesis.chain_id, payer.address, channel, sequence, *window)
-        signed = self._sign_payments(key, rollups, recipient, 1, must_abort, header)
+        signed = sign_payments(self.genesis, self._nonces, key, rollups, recipient, 1, must_abort, header)
         names = tuple(rollup.name for rollup in rollups)
         marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
 
@@ -244,7 +241,9 @@ class Workload:
         if (bit := next(self._marker_bits)) == 0:
             self.client_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
         key, recipient = self._evm_keys.popleft(), self.client_recipients[-1]
-        signed = self._sign_payments(key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort)
+        signed = sign_payments(
+            self.genesis, self._nonces, key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort
+        )
         raws = [leg.raw for leg in signed.transactions]
         transactions = check_client_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
         assert isinstance(transactions, EvmBundle), transactions
@@ -268,35 +267,6 @@ class Workload:
         names = tuple(rollup.name for rollup in rollups)
         marker = Marker(to_hex(envelope.id), make_marker_key(recipient, bit), names, must_abort)
         return Submission(group, marker, sign_bundle(envelope, [payer]).item_bytes, release)
-
-    def _sign_payments(
-        self,
-        key: bytes,
-        rollups: list[Rollup],
-        recipient: bytes,
-        wei: int,
-        must_abort: bool,
-        encrypted: BundleHeader | None = None,
-    ) -> SignedItem:
-        payments = [(rollup, recipient) for rollup in rollups]
-        if must_abort:
-            payments.append((rollups[-1], MAILBOX_ADDRESS))  # The mailbox rejects payments.
-        legs: list[Transaction] = []
-        for rollup, to in payments:
-            legs.append(
-                Transaction(
-                    chain_id=rollup.chain_id,
-                    sender=get_address(key),
-                    nonce=self._nonces[key, rollup.chain_id] + sum(leg.chain_id == rollup.chain_id for leg in legs),
-                    max_fee_per_gas=BASE_FEE,
-                    gas=EVM_GAS,
-                    to=to,
-                    value=wei,
-                )
-            )
-        if encrypted is not None:
-            legs = [add_plaintext_marker(leg, encrypted) for leg in legs]
-        return bind_and_sign(self.genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)
 
     def _release_key(self, key: bytes, included: SignedItem | None) -> None:
         """Make an Ethereum key available again, after the nonces that `included` consumed."""

@@ -9,15 +9,12 @@ roots that result from executing a block.
 
 from __future__ import annotations
 
-import http.client
 import json
 import math
 import signal
 import subprocess
 import sys
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -26,12 +23,12 @@ from typing import Any, Self
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ready import read_published
 from sequencer.testing.devnet.temporary import temporary_directory
+from sequencer.testing.rpc import call_batch, send
 
 MAX_READY_SECONDS = 60.0
 MAX_CONTROL_SECONDS = 130.0
 MAX_STOP_SECONDS = 15.0
 """The time that a process has to exit after SIGINT before it is killed."""
-_OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # A proxy cannot reach this host's loopback.
 
 
 class Devnet:
@@ -47,7 +44,7 @@ class Devnet:
     """
 
     directory: Path
-    """The directory for the logs and added nodes, which is set once the devnet runs."""
+    """The directory for the logs, which is set once the devnet runs."""
 
     def __init__(
         self,
@@ -74,7 +71,6 @@ class Devnet:
         self._resources = ExitStack()
         self._is_attached = False
         self._devnet: subprocess.Popen[bytes] | None = None
-        self._unsupervised: dict[str, subprocess.Popen[bytes]] = {}
         self._added: list[dict[str, Any]] = []
         self._candidates: list[str] = []
         self.ready: dict[str, Any] = {}
@@ -147,29 +143,11 @@ class Devnet:
 
     def kill(self, node: str) -> None:
         """Crash a node with SIGKILL and wait for it to exit."""
-        if process := self._unsupervised.pop(node, None):
-            process.kill()
-            process.wait(MAX_STOP_SECONDS)
-        else:
-            self.control("fault_kill", node=node)
+        self.control("fault_kill", node=node)
 
     def restart(self, node: str) -> None:
         """Start a node again, killing it first if necessary. On return it serves RPC, but may not have caught up."""
-        if all(added["name"] != node for added in self._added):
-            self.control("fault_restart", node=node)
-            return
-        if node in self._unsupervised:
-            self.kill(node)
-        self._start_unsupervised(node)
-        self._wait_until_started(node)
-
-    def _wait_until_started(self, node: str) -> None:
-        process = self._unsupervised[node]
-        wait_until(
-            lambda: process.poll() is not None or self.is_responding(node), MAX_READY_SECONDS, f"{node} to start"
-        )
-        if process.poll() is not None:
-            raise DevnetError(f"{node} did not start: {self.get_output_path(node).read_text()[-2000:]}", "failed")
+        self.control("fault_restart", node=node)
 
     def pause(self, node: str) -> None:
         """Suspend a node with SIGSTOP. Its sockets stay open."""
@@ -222,9 +200,9 @@ class Devnet:
         for name, value in parameters.items():
             if isinstance(value, float) and not math.isfinite(value):  # JSON cannot represent it.
                 raise DevnetError(f"{name}: expected a finite number, got {value}", "usage")
-        url, call = f"{self.ready['control']}/control", {"jsonrpc": "2.0", "id": 0, "method": method}
+        url = f"{self.ready['control']}/control"
         try:
-            (reply,) = _post(url, [{**call, "params": parameters}], MAX_CONTROL_SECONDS)
+            (reply,) = call_batch(url, method, [parameters], MAX_CONTROL_SECONDS)
         except OSError as error:
             message = f"the devnet at {url} does not respond ({error}); start one with `sequencer devnet`"
             raise DevnetError(message, "no_devnet") from error
@@ -249,8 +227,6 @@ class Devnet:
 
     def get_pid(self, name: str) -> int:
         """Return the id of the node's current process."""
-        if process := self._unsupervised.get(name):
-            return process.pid
         return int({node["name"]: node["pid"] for node in self.control("fault_list")["nodes"]}[name])
 
     def call(self, name: str, method: str, max_seconds: float = 5.0, **parameters: object) -> Any:
@@ -266,20 +242,15 @@ class Devnet:
             OSError: The node did not respond.
             RuntimeError: A call returned an error.
         """
-        calls = [
-            {"jsonrpc": "2.0", "id": number, "method": method, "params": params}
-            for number, params in enumerate(parameters)
-        ]
-        replies = _post(self.get_url(name), calls, max_seconds)
+        replies = call_batch(self.get_url(name), method, parameters, max_seconds)
         for reply in replies:
             if "error" in reply:
                 raise RuntimeError(f"{method} on {name}: {reply['error']}")
-        return [reply["result"] for reply in sorted(replies, key=lambda reply: int(reply["id"]))]
+        return [reply["result"] for reply in replies]
 
     def get_metrics(self, name: str) -> dict[str, float]:
         """Return a node's Prometheus samples, keyed as `metric{label="value"}`."""
-        with _OPENER.open(f"{self.get_url(name)}/metrics", timeout=5.0) as response:
-            lines = response.read().decode().splitlines()
+        lines = send(f"{self.get_url(name)}/metrics", "", 5.0, method="GET")[1].decode().splitlines()
         samples = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
         return {key: float(value) for key, value in samples}
 
@@ -347,18 +318,12 @@ class Devnet:
         lines = log.read_text(errors="replace").strip().splitlines()[-3:] if log.exists() else []
         return f"{name} does not respond: {' | '.join(lines)}"
 
-    def _start_unsupervised(self, name: str, prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
-        command = [*prefix, sys.executable, "-m", "sequencer", "node", "--home", str(self.get_home(name))]
-        process = self._spawn(command, self.get_output_path(name))
-        self._unsupervised[name] = process
-        return process
-
     def add_full_node(self, name: str, port: int, seeds: Sequence[str] = ()) -> None:
-        """Start a new full node from the genesis. It serves RPC on `port`, and has only `kill` and `restart`.
+        """Start a new full node from the genesis. It serves RPC on `port`.
 
         It first follows the genesis validators or, if `seeds` is not empty, the nodes with those names.
         """
-        home = self.directory / name
+        home = self.get_home(self.validators[0]).parent / name
         command = [sys.executable, "-m", "sequencer", "init", "--full-node", "--genesis", str(self.ready["genesis"])]
         command += ["--home", str(home), "--name", name, "--rpc", f"127.0.0.1:{port}"]
         if seeds:
@@ -366,14 +331,16 @@ class Devnet:
 
             command += ["--seeds", ",".join(describe_seed(self.get_home(seed)) for seed in seeds)]
         subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
-        self._added.append({"name": name, "rpc": f"http://127.0.0.1:{port}", "home": str(home)})
-        self._start_unsupervised(name)
+        self._add_node(home)
+
+    def _add_node(self, home: Path) -> None:
+        node = self.control("node_add", node=home.name)["nodes"][-1]
+        self._added.append({"name": node["name"], "rpc": node["rpc"], "home": str(home)})
 
     def add_validators(self, *names: str) -> None:
         """Start candidates, wait until they have caught up, and stake one unit of power for each.
 
-        They serve two epochs later at the earliest, which `wait_for_committee` awaits, so use `--epoch-seconds`. Of the
-        fault methods, only `kill` and `restart` apply to them.
+        They serve two epochs later at the earliest, which `wait_for_committee` awaits, so use `--epoch-seconds`.
 
         Raises:
             DevnetError: A name is invalid or in use, a node did not start, or a transaction aborted.
@@ -382,12 +349,10 @@ class Devnet:
 
         others = [self.get_home(other) for other in (*self.validators, *self._candidates)]
         homes = [create_candidate(others[0].parent, name, others) for name in names]
-        for name, home in zip(names, homes, strict=True):
-            self._added.append({"name": name, "rpc": f"http://{home.config.rpc.listen}", "home": str(home.path)})
-            self._start_unsupervised(name)
+        for home in homes:
+            self._add_node(home.path)
         running = self._list_responding_validators()
         for name in names:
-            self._wait_until_started(name)
             self.wait_until_synced(name, running[:1], MAX_CONTROL_SECONDS)
         self._candidates += names
         bond_candidates(homes, [self.get_url(each) for each in running])
@@ -428,27 +393,18 @@ class Devnet:
         ready_file = self.directory / "ready.json"
         command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
         command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
-        self._devnet = self._spawn(command, self.directory / "devnet.log")
-        wait_until(lambda: ready_file.exists() or self._has_exited(), MAX_READY_SECONDS, "the devnet to start")
+        command.append("--stop-when-stdin-closes")  # The pipe closes when this process exits, even by SIGKILL.
+        with (self.directory / "devnet.log").open("ab") as log:
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
+        assert process.stdin is not None
+        self._resources.enter_context(process.stdin)
+        self._devnet = process
+        wait_until(lambda: ready_file.exists() or process.poll() is not None, MAX_READY_SECONDS, "the devnet to start")
         if not ready_file.exists():
             raise RuntimeError(f"the devnet did not start:\n{(self.directory / 'devnet.log').read_text()[-2000:]}")
         self.ready = json.loads(ready_file.read_text())
 
-    def _spawn(self, command: Sequence[str], log_path: Path) -> subprocess.Popen[bytes]:
-        """Start a child that stops when this process exits, even by SIGKILL, because its stdin pipe then closes."""
-        command = [*command, "--stop-when-stdin-closes"]
-        with log_path.open("ab") as log:
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True)
-        assert process.stdin is not None
-        self._resources.enter_context(process.stdin)
-        return process
-
-    def _has_exited(self) -> bool:
-        return self._devnet is not None and self._devnet.poll() is not None
-
     def _stop(self) -> int:
-        for process in self._unsupervised.values():
-            _terminate(process)
         status = 0 if self._devnet is None else _terminate(self._devnet)
         self._resources.close()
         return status
@@ -463,19 +419,6 @@ def _terminate(process: subprocess.Popen[bytes]) -> int:
         process.kill()
         process.wait()
         return -signal.SIGKILL
-
-
-def _post(url: str, calls: list[dict[str, object]], max_seconds: float) -> list[dict[str, Any]]:
-    request = urllib.request.Request(url, json.dumps(calls).encode(), {"content-type": "application/json"})
-    try:
-        with _OPENER.open(request, timeout=max_seconds) as response:
-            replies = json.load(response)
-    except urllib.error.HTTPError as error:
-        with error:
-            replies = json.load(error)
-    except (http.client.HTTPException, json.JSONDecodeError) as error:
-        raise ConnectionError(f"incomplete response from {url}: {error}") from error
-    return replies if isinstance(replies, list) else [replies]
 
 
 def wait_until(condition: Callable[[], bool], max_seconds: float, description: str) -> float:

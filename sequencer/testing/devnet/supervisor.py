@@ -19,7 +19,7 @@ from typing import Any, Protocol
 import trio
 
 from sequencer.api import methods
-from sequencer.node.home.home import Home, compute_peer_ids
+from sequencer.node.home.home import Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer
 from sequencer.node.http.jsonrpc import Invoke
@@ -33,6 +33,7 @@ from sequencer.sdk.finality import FinalBlock
 from sequencer.testing.devnet import ready
 from sequencer.testing.devnet.blocks import BlockSummarizer, BlockSummary, has_bundles_to_describe
 from sequencer.testing.devnet.dashboard import Dashboard
+from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.controller import FaultController
 from sequencer.testing.devnet.faults.methods import invoke
@@ -96,9 +97,9 @@ class Supervisor:
     """Owns the forked nodes of one devnet."""
 
     directory: Path
-    homes: Sequence[Home]
+    homes: list[Home]
     children: list[NodeProcess]
-    """The latest process of each home, with the validators first."""
+    """The latest process of each home, with the validators first and those that `node_add` started last."""
     reporter: Reporter
     ready_file: Path | None
     started_at: float
@@ -109,6 +110,8 @@ class Supervisor:
     """Runs a node when its home is appended."""
     l1: L1Access | None = None
     _control_url: str = ""
+    _added: int = 0
+    """The number of nodes that `node_add` started. The ready file does not list them."""
     _ready: dict[str, Any] = field(default_factory=dict)
     """Contents of the ready file, once it has been written."""
     _totals: Totals = field(default_factory=Totals)
@@ -130,8 +133,8 @@ class Supervisor:
             if self.l1 is not None and not self.is_resumed:
                 await wait_for_funds(self.l1, genesis, urls)
             async with trio.open_nursery() as nursery:
-                start_node = partial(self._start_node, nursery)
-                faults = FaultController(self.homes, self.children, start_node, self.reporter.on_fault)
+                start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
+                faults = FaultController(self.homes, self.children, start_node, add_node, self.reporter.on_fault)
                 dashboard = Dashboard(genesis, self.children)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
@@ -156,7 +159,8 @@ class Supervisor:
 
     def _write_ready(self) -> None:
         is_latest_devnet = not self._ready or ready.is_published(self._ready)
-        self._ready = ready.make_ready(self.directory, self.homes, self.children, self._control_url)
+        count = len(self.homes) - self._added
+        self._ready = ready.make_ready(self.directory, self.homes[:count], self.children[:count], self._control_url)
         if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
             self._ready["l1"] = describe_l1(self.l1, config)
         if is_latest_devnet:
@@ -170,15 +174,24 @@ class Supervisor:
         await previous.stop()
         child = self.children[index] = spawn_node(previous.name, previous.home, self.restart_command, faults)
         child.rpc = previous.rpc
-        try:
-            await wait_until_listening(child)
-        except BaseException:
-            child.kill()
-            with trio.CancelScope(shield=True):
-                await child.wait()
-            raise
+        await _wait_or_kill(child)
         nursery.start_soon(self._watch, self.homes[index], child)
         self._write_ready()
+
+    async def _add_node(self, nursery: trio.Nursery, name: str) -> None:
+        """Start a node from a new home in the devnet's directory. Raise `DevnetError` if it fails to start."""
+        try:
+            home = read_home(self.directory / name)
+        except (SequencerError, OSError) as error:
+            raise DevnetError(f"node: {error}", "usage") from error
+        if home.config.name != name or home.genesis.chain_id != self.homes[0].genesis.chain_id:
+            raise DevnetError(f"node: {home.path} is not the home of a node {name} with this genesis", "usage")
+        child = spawn_node(name, home.path, self.restart_command, NodeFaults())
+        await _wait_or_kill(child)
+        self.homes.append(home)
+        self.children.append(child)
+        self._added += 1
+        nursery.start_soon(self._watch, home, child)
 
     async def _watch(self, home: Home, child: NodeProcess) -> None:
         """Report the node's exit, unless it has been restarted already. A normal shutdown cancels this task first."""
@@ -191,7 +204,7 @@ class Supervisor:
         self.reporter.on_node_exited(child.name, message, has_quorum)
 
     async def _check_validators(self) -> tuple[str, bool]:
-        """Count the running members of the current committee. Those that joined later are assumed to be running."""
+        """Count the running members of the current committee. Those started elsewhere are assumed to be running."""
         genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if child.is_running]
         powers = {validator.open: validator.power for validator in genesis.validators}
         if urls:
@@ -249,3 +262,14 @@ class Supervisor:
         if self._ready:
             ready.unpublish(self._ready)
             self.reporter.on_stopped(self._totals)
+
+
+async def _wait_or_kill(child: NodeProcess) -> None:
+    """Wait until a new process listens. Kill it if it fails to, or if the wait is cancelled."""
+    try:
+        await wait_until_listening(child)
+    except BaseException:
+        child.kill()
+        with trio.CancelScope(shield=True):
+            await child.stop()
+        raise

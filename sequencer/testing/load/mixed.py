@@ -1,31 +1,42 @@
-"""`sequencer load`: mixed traffic for the built-in rollups of a running devnet, then an atomicity check.
+"""`sequencer load`: mixed traffic for a running devnet, then an atomicity check.
 
 Every leg of a bundle writes a marker, a state key that no other leg writes. Reading the markers afterwards checks
-atomicity independently of the reported outcomes.
+atomicity independently of the reported outcomes. EVM rollups get traffic only if the network has no built-in ones,
+because it spends from the accounts that users know from anvil.
 """
 
 from __future__ import annotations
 
 import enum
 import hashlib
+import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 
 import trio
 
+from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, Genesis, Rollup
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.protocol.items.bundle import MAX_CHANNEL, AtLeast, Operation
+from sequencer.protocol.items.evm_bundle import EvmBundle, check_evm_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT, LOAD_ASSET
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.testing.invariants import is_partial
 from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
+from sequencer.testing.load.payments import SENDERS, sign_payments
 from sequencer.testing.load.tracker import LoadReport
 from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx
+from sequencer.testing.rpc import call
 from sequencer.vm.builtin.transfer import make_balance_key
 from sequencer.vm.discovery import find_standard_operations
 
@@ -51,6 +62,15 @@ class TxKind(enum.Enum):
     """A bundle whose first leg spends from one shared account, to create contention."""
     ABORTING = "aborting"
     """A bundle with a false condition. This is the only kind that is expected to abort."""
+
+
+def _check_share(bundle_share: float) -> None:
+    if not 0 <= bundle_share <= 1:
+        raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
+
+
+def _list_builtin_rollups(genesis: Genesis) -> list[Rollup]:
+    return [rollup for rollup in genesis.rollups if rollup.vm == DATA_VM or "set" in find_standard_operations(rollup)]
 
 
 def get_kind(number: int, bundle_share: float) -> TxKind:
@@ -83,17 +103,12 @@ class MixedTraffic:
         bundle_share: float,
     ) -> None:
         """Take the devnet accounts and each payer's next sequence number per channel, both keyed by name."""
-        if not 0 <= bundle_share <= 1:
-            raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
+        _check_share(bundle_share)
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
-        self._rollups = [
-            rollup for rollup in genesis.rollups if rollup.vm == DATA_VM or "set" in find_standard_operations(rollup)
-        ]
+        self._rollups = _list_builtin_rollups(genesis)
         if not self._rollups:
-            raise LocalError(
-                "no rollup has the built-in operations; for EVM rollups, use `sequencer bench --workload erc20`"
-            )
+            raise LocalError("no rollup has the built-in operations, and none has the VM evm")
         self._operations = {rollup.id: find_standard_operations(rollup) for rollup in self._rollups}
         self._stateful = [rollup for rollup in self._rollups if rollup.vm != DATA_VM]
         if bundle_share and not self._stateful:
@@ -107,8 +122,8 @@ class MixedTraffic:
         ]
         # Starting sequences differ between runs, so a later run does not reuse markers.
         self._run_id = hashlib.sha256(b"".join(first.to_bytes(8, "big") for _, _, first in self._channels)).digest()
-        self.markers: dict[Digest, list[LegMarker]] = {}
-        """The markers of every bundle signed so far, by bundle id."""
+        self.markers: dict[Digest, list[tuple[str, str]]] = {}
+        """The (rollup, key) markers of every bundle signed so far, by bundle id."""
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         turn, index = divmod(number, len(self._channels))
@@ -127,7 +142,7 @@ class MixedTraffic:
             payer, first_sequence + turn, 0, channel=channel, valid_until=self._height + VALID_HEIGHTS
         )
         if markers:
-            self.markers[bundle.id] = markers
+            self.markers[bundle.id] = [(marker.rollup, marker.key) for marker in markers]
         expected = Status.ABORT if kind is TxKind.ABORTING else Status.COMMIT
         return LoadTx.from_signed(number, sign_bundle(bundle, [payer, self._hot]), expected=expected)
 
@@ -165,6 +180,37 @@ def _make_marker(rollup: Rollup, operations: set[str], address: bytes) -> LegMar
         return LegMarker(rollup.name, key, operation("transfer", LOAD_ASSET, address, 1))
     key = f"kv/load/{address.hex()}"
     return LegMarker(rollup.name, key, operation("set", key, 1))
+
+
+class EvmTraffic:
+    """Payments on the EVM rollups, of which the fraction `bundle_share` are bundles."""
+
+    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], url: str, bundle_share: float) -> None:
+        """Continue from the senders' nonces at `url`. Raise `OSError` if the node does not report them."""
+        _check_share(bundle_share)
+        self._genesis, self._rollups, self._bundle_share = genesis, rollups, bundle_share
+        self._keys = [derive_key(index) for index in SENDERS]
+        self._nonces: dict[tuple[bytes, int | None], int] = {}
+        for key, rollup in product(self._keys, rollups):
+            endpoint, sender = f"{url.rstrip('/')}/evm/{rollup.name}", to_hex(get_address(key))
+            self._nonces[key, rollup.chain_id] = int(call(endpoint, "eth_getTransactionCount", sender, "pending"), 16)
+        self.markers: dict[Digest, list[tuple[str, str]]] = {}
+
+    def make(self, number: int, max_weight: int) -> LoadTx:
+        index, kind = number % len(self._keys), get_kind(number, self._bundle_share)
+        # A sender's first leg is always on the same rollup, so its nonces there order all its transactions.
+        count = 1 if kind is TxKind.PLAIN else min(len(self._rollups), MAX_ROLLUPS_PER_BUNDLE)
+        rollups = [self._rollups[(index + step) % len(self._rollups)] for step in range(count)]
+        key, must_abort = self._keys[index], kind is TxKind.ABORTING
+        recipient = get_address(self._keys[index - 1]) if kind is TxKind.PLAIN else secrets.token_bytes(ADDRESS_BYTES)
+        signed = sign_payments(self._genesis, self._nonces, key, rollups, recipient, 1, must_abort)
+        for leg in signed.transactions:
+            self._nonces[key, leg.chain_id] += 1
+        if kind is not TxKind.PLAIN:
+            self.markers[signed.id] = [(rollup.name, make_account_key(recipient)) for rollup in rollups]
+        item = check_evm_item(signed.item_bytes, self._genesis.item_rules)
+        assert isinstance(item, EvmBundle), item
+        return LoadTx.from_signed(number, item, expected=Status.ABORT if must_abort else Status.COMMIT)
 
 
 @dataclass(slots=True)
@@ -205,7 +251,7 @@ async def run_mixed_load(
                 report.bundles_aborted += status is Status.ABORT
                 try:
                     present = await read_markers(client, markers, generator.tracker.height)
-                    report.bundles_partial += is_partial(present, status)
+                    report.bundles_partial += is_partial(present, None if status is None else status is Status.COMMIT)
                 except (UnreachableError, ResponseError) as error:
                     load.add_mismatch(bundle_id, f"has unreadable markers: {error}")
 
@@ -227,8 +273,12 @@ async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
             raise LocalError(f"{url} belongs to a different network (chain id 0x{status.chain_id.hex()})")
 
 
-async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic:
-    """Create traffic that continues from the load accounts' current sequence numbers."""
+async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic | EvmTraffic:
+    """Create traffic that continues from the senders' current sequence numbers."""
+    evm_rollups = [rollup for rollup in client.genesis.rollups if rollup.vm == EVM_VM]
+    if evm_rollups and not _list_builtin_rollups(client.genesis):
+        await client.get_status()  # This selects an endpoint that responds.
+        return await trio.to_thread.run_sync(EvmTraffic, client.genesis, evm_rollups, client.endpoint.url, bundle_share)
     try:
         dev_accounts = await client.get_dev_accounts()
     except ResponseError:
@@ -242,7 +292,7 @@ async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic:
     return MixedTraffic(client.genesis, accounts, sequences, (await client.get_status()).height, bundle_share)
 
 
-async def read_markers(client: Client, markers: Sequence[LegMarker], min_height: int) -> list[bool]:
+async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_height: int) -> list[bool]:
     """Return whether each marker exists, reading all of them at one height of at least `min_height`.
 
     Markers on rollups that the node does not execute are omitted.
@@ -254,9 +304,9 @@ async def read_markers(client: Client, markers: Sequence[LegMarker], min_height:
     present: list[bool] = []
     parameters: dict[str, object] = {}
     await wait_for_height(client, min_height)
-    for marker in markers:
+    for rollup, key in markers:
         try:
-            response = await client.call("seq_getState", {"rollup": marker.rollup, "key": marker.key, **parameters})
+            response = await client.call("seq_getState", {"rollup": rollup, "key": key, **parameters})
         except ResponseError as error:
             if error.code == ErrorCode.NOT_EXECUTED:
                 continue
@@ -273,10 +323,3 @@ async def wait_for_height(client: Client, height: int) -> None:
             await trio.sleep(POLL_SECONDS)
         return
     raise UnreachableError(f"timed out waiting for the node to reach height {height}")
-
-
-def is_partial(present: Sequence[bool], status: Status | None) -> bool:
-    """Return whether a bundle's markers disagree with each other or with its outcome."""
-    if any(present) != all(present):
-        return True
-    return bool(present) and status is not None and any(present) != (status is Status.COMMIT)

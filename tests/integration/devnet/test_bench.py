@@ -1,4 +1,4 @@
-"""`sequencer bench` against real validators."""
+"""`sequencer bench` and `sequencer load` against real validators."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ import trio
 
 from sequencer.sdk.client import Client
 from sequencer.testing.bench.network import BenchNetwork, bench_network
+from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.load.generator import Phase
-from sequencer.testing.load.mixed import wait_for_height
+from sequencer.testing.load.mixed import run_mixed_load, wait_for_height
 
 
 @pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])
@@ -36,6 +37,14 @@ def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
     result = json.loads(subprocess.check_output([sys.executable, "-m", "sequencer", *arguments]))
     assert result["sent"] == result["final"] == 5
     assert result["p50_ratio"] == round(result["encrypted_p50_ms"] / result["plain_p50_ms"], 2)
+
+
+def test_load_on_a_network_of_evm_rollups_commits_and_aborts_whole_bundles() -> None:
+    with Devnet(validators=1, rollups="a:evm,b:evm") as devnet:
+        for _ in range(2):  # The second run must continue from the nonces of the first.
+            report = trio.run(run_mixed_load, [devnet.get_url("val0")], Phase(20, 1), 0.5, None)
+            assert (report.load.final, report.load.mismatches) == (20, [])
+            assert (report.bundles_committed, report.bundles_aborted, report.bundles_partial) == (9, 1, 0)
 
 
 async def count_executed(network: BenchNetwork, url: str) -> int:

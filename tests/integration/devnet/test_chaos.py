@@ -12,10 +12,10 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.testing.chaos import client_state, runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.chaos.rpc import call
 from sequencer.testing.chaos.schedule import Episode, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.rpc import call
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

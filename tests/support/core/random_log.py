@@ -10,6 +10,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.invariants import sum_assets, sum_fees
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.workload import Mix, Workload, make_marker_key
 from tests.support.core.execution import ACCOUNTS, GENESIS, UNFUNDED_ACCOUNT, EngineHarness, sign_token, verify_token
@@ -73,18 +74,7 @@ def get_markers(harness: EngineHarness, bundle: Bundle) -> set[object]:
 def assert_conserved(harness: EngineHarness) -> None:
     """Assert that each rollup's assets, and fee balances plus burned fees, equal their genesis totals (A17)."""
     for rollup in GENESIS.rollups:
-        assert sum_assets(get_state(harness, rollup.id)) == sum_assets(dict(rollup.state)), "an asset's supply changed"
-    total = sum(
-        int(str(value)) for key, value in get_state(harness, 0).items() if key.startswith(("deposit/", "burned"))
-    )
+        state = dict(harness.engine.get_state(rollup.id).get_entries())
+        assert sum_assets([state]) == sum_assets([dict(rollup.state)]), "an asset's supply changed"
+    total = sum_fees(dict(harness.engine.get_state(0).get_entries()))
     assert total == sum(amount for _, amount in GENESIS.fee_balances), "fee balances and burned fees do not add up"
-
-
-def sum_assets(state: dict[str, object]) -> Counter[str]:
-    """Return the total of each asset over balances and reserves."""
-    totals: Counter[str] = Counter()
-    for key, value in state.items():
-        parts = key.split("/")
-        if parts[0] in ("balance", "pool") and isinstance(value, int):
-            totals[parts[1] if parts[0] == "balance" else parts[2]] += value
-    return totals

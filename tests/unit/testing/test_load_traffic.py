@@ -10,11 +10,10 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
-from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import Account
 from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
-from sequencer.testing.load.mixed import MixedTraffic, TxKind, get_kind, is_partial
+from sequencer.testing.load.mixed import MixedTraffic, TxKind, get_kind
 from sequencer.testing.load.traffic import TxPool
 
 COUNT = 200
@@ -70,7 +69,7 @@ def test_every_leg_of_a_bundle_has_its_own_marker(rollups: str) -> None:
     traffic = make_traffic(network)
     legs = [len(bundle.legs) for kind, bundle in make_checked_bundles(network, traffic) if kind is not TxKind.PLAIN]
     assert min(legs) == 2
-    assert len({(marker.rollup, marker.key) for markers in traffic.markers.values() for marker in markers}) == sum(legs)
+    assert len({marker for markers in traffic.markers.values() for marker in markers}) == sum(legs)
 
 
 def test_network_without_load_accounts_is_rejected(network: NetworkSpec) -> None:
@@ -98,22 +97,3 @@ def test_pool_signs_on_demand_beyond_its_memory_limit(network: NetworkSpec) -> N
     pool.fill(20, 1)
     assert 0 < pool.weight < 5
     assert [pool.pop(1).number for _ in range(20)] == list(range(20))
-
-
-@pytest.mark.parametrize(
-    ("present", "status", "expected"),
-    [
-        ([True, True], Status.COMMIT, False),
-        ([False, False], Status.ABORT, False),
-        ([False, False], None, False),
-        ([True, True], None, False),
-        ([True, False], Status.COMMIT, True),
-        ([False, True], None, True),
-        ([False, False], Status.COMMIT, True),
-        ([True, True], Status.ABORT, True),
-    ],
-)
-def test_bundle_is_partial_if_markers_disagree_with_each_other_or_the_outcome(
-    present: list[bool], status: Status | None, expected: bool
-) -> None:
-    assert is_partial(present, status) is expected

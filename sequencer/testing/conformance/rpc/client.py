@@ -8,11 +8,10 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-import httpx
-
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, require_equal
 from sequencer.testing.conformance.vectors import Json
+from sequencer.testing.rpc import send
 from sequencer_spec.encoding import decode
 from sequencer_spec.generators.case import from_hex, to_hex
 from sequencer_spec.light_client import LightClient
@@ -21,7 +20,6 @@ from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Genesis, Rollup
 
-MAX_RESPONSE_BYTES = 64 << 20
 POLL_SECONDS = 0.05
 METHOD_NOT_FOUND, NOT_FOUND = -32601, -32001
 
@@ -49,16 +47,10 @@ class Client:
         self._url = url.rstrip("/")
         self._timeout_seconds = timeout_seconds
         self._has_timed_out = False
-        self._http = httpx.Client(timeout=timeout_seconds, trust_env=False)
         try:
-            with self._http.stream("GET", self._url + "/live"):
-                pass
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
-            self.close()
+            send(self._url + "/live", "", timeout_seconds, method="GET")
+        except OSError as error:
             raise LocalError(f"--rpc: cannot reach {url}: {error}") from None
-
-    def close(self) -> None:
-        self._http.close()
 
     def send(
         self, body: str, path: str = "/", headers: Mapping[str, str] | None = None, method: str = "POST"
@@ -66,20 +58,14 @@ class Client:
         """Return the HTTP status and the JSON body, which is None if it is empty."""
         if self._has_timed_out:
             raise CaseFailed("not run, because the node timed out before")
-        headers = {"content-type": "application/json", **(headers or {})}
-        deadline, data = time.monotonic() + self._timeout_seconds, bytearray()
         try:
-            with self._http.stream(method, self._url + path, content=body, headers=headers) as response:
-                for chunk in response.iter_bytes():
-                    data += chunk
-                    if len(data) > MAX_RESPONSE_BYTES or time.monotonic() > deadline:
-                        raise httpx.ReadTimeout("the response does not end")
-            return response.status_code, json.loads(data) if data else None
-        except httpx.HTTPError as error:
-            self._has_timed_out = isinstance(error, httpx.TimeoutException)
+            status, data = send(self._url + path, body, self._timeout_seconds, headers, method)
+            return status, json.loads(data) if data else None
+        except OSError as error:
+            self._has_timed_out = isinstance(error, TimeoutError)
             raise CaseFailed(f"{method} {path} failed: {error}") from None
         except ValueError:
-            raise CaseFailed(f"the response to {method} {path} is not JSON: {bytes(data[:200])!r}") from None
+            raise CaseFailed(f"the response to {method} {path} is not JSON: {data[:200]!r}") from None
 
     def request(self, method: str, parameters: Json, path: str = "/") -> Json:
         """Return the whole response to a call. Bytes in the parameters are sent as hex."""

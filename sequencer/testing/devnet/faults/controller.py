@@ -9,6 +9,7 @@ import trio
 
 from sequencer.api.encoding import to_json
 from sequencer.node.home.home import Home, compute_peer_ids
+from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults
 from sequencer.testing.devnet.process import NodeProcess
@@ -24,17 +25,25 @@ class FaultController:
         homes: Sequence[Home],
         children: Sequence[NodeProcess],
         start_node: Callable[[int, NodeFaults], Awaitable[None]],
+        add_node: Callable[[str], Awaitable[None]],
         report: Callable[[Mapping[str, Any]], None],
     ) -> None:
-        """`start_node` replaces the dead process at an index of `children`. `report` receives each verb as JSON."""
+        """Take the supervisor's lists of nodes and the functions that change them.
+
+        `start_node` replaces the dead process at an index of `children`, and `add_node` appends to both lists. `report`
+        receives each verb as JSON.
+        """
         self.faults: list[Fault] = []
         self._homes = homes
         self._children = children
         self._start_node = start_node
+        self._add_node = add_node
         self._report = report
-        self._names = [home.config.name for home in homes]
-        self._peer_ids = {home.config.name: tuple(compute_peer_ids(home.keys).values()) for home in homes}
         self._lock = trio.Lock()
+
+    @property
+    def _names(self) -> list[str]:
+        return [home.config.name for home in self._homes]
 
     def describe(self) -> dict[str, Any]:
         """Return the result of `fault_list`."""
@@ -43,6 +52,13 @@ class FaultController:
             for home, child in zip(self._homes, self._children, strict=True)
         ]
         return {"faults": to_json(self.faults), "nodes": nodes}
+
+    async def add_node(self, node: str) -> None:
+        """Start the node whose home has this name in the devnet's directory. All other verbs then apply to it."""
+        async with self._lock:
+            if not NAME_PATTERN.fullmatch(node) or node in self._names:
+                raise DevnetError(f"node: expected an unused name from [a-z0-9-], got {node[:64]!r}", "usage")
+            await self._add_node(node)
 
     async def kill(self, node: str) -> None:
         async with self._lock:
@@ -142,7 +158,8 @@ class FaultController:
             await child.wait_for_acknowledgements()
 
     def _get_node_faults(self, node: str) -> NodeFaults:
-        return get_node_faults(node, self.faults, self._peer_ids)
+        peer_ids = {home.config.name: tuple(compute_peer_ids(home.keys).values()) for home in self._homes}
+        return get_node_faults(node, self.faults, peer_ids)
 
     def _add(self, fault: Fault) -> None:
         self._remove(fault.kind, *fault.nodes)

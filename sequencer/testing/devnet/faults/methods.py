@@ -1,4 +1,4 @@
-"""The `fault_*` JSON-RPC methods. Each takes named parameters and returns the result of `fault_list`."""
+"""The JSON-RPC methods that control a devnet. Each takes named parameters and returns the result of `fault_list`."""
 
 from __future__ import annotations
 
@@ -64,6 +64,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_disk_errors": (_Node, degrade("disk_errors")),
         "fault_heal": (StrictStruct, controller.heal),
         "fault_list": (StrictStruct, trio.lowlevel.checkpoint),
+        "node_add": (_Node, controller.add_node),
     }
     if method not in methods:
         raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"method: expected one of {', '.join(methods)}")

@@ -10,14 +10,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
+from sequencer.testing.invariants import is_partial, sum_assets
 from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
-from sequencer_spec.execution.vm import OUTBOX
 
 MARKER = "kv/mark/"
 State = dict[str, StateValue]
@@ -41,20 +40,6 @@ def require(holds: bool, rule: str, detail: str) -> None:
         raise InvariantError(rule, detail)
 
 
-def sum_assets(states: dict[RollupId, State]) -> Counter[str]:
-    """Return each asset's total over balances, pool reserves and undelivered messages (A20)."""
-    totals: Counter[str] = Counter()
-    for state in states.values():
-        for key, value in state.items():
-            parts = key.split("/")
-            if parts[0] in ("balance", "pool"):
-                totals[parts[1] if parts[0] == "balance" else parts[2]] += int(str(value))
-            elif key.startswith(OUTBOX) and isinstance(value, bytes):
-                message = decode(value, CrossRollupMessage, "message")
-                totals[message.asset] += message.amount
-    return totals
-
-
 class LogChecker:
     """Checks authorization, replay protection, atomicity, deadlines and conservation after every block."""
 
@@ -69,7 +54,7 @@ class LogChecker:
         self.writers: defaultdict[tuple[RollupId, str], list[Digest]] = defaultdict(list)
         """The bundles that set each (rollup, marker). There are several if a client reused its legs."""
         self.arrived: Counter[Digest] = Counter()
-        self._assets = sum_assets(generator.reference.states)
+        self._assets = sum_assets(generator.reference.states.values())
         self._initial_fee_total = sum(generator.reference.fee_balances.values())
         generator.listeners.append(self.on_block)
 
@@ -80,7 +65,7 @@ class LogChecker:
         states = reference.states
         check_markers(self, states, set(reference.frozen), self.recent)
         if not self._generator.config.compromised:
-            require(sum_assets(states) == self._assets, "A20", "the supply of an asset changed")
+            require(sum_assets(states.values()) == self._assets, "A20", "the supply of an asset changed")
             require(not reference.false_verdicts, "A9", f"false verdicts were certified: {reference.false_verdicts}")
             require(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
         total = sum(reference.fee_balances.values()) + reference.held + reference.burned
@@ -138,10 +123,9 @@ def check_markers(
             if rollup in states:
                 is_marked = key in states[rollup]
                 is_committed = any(log.decided.get(writer) is Status.COMMIT for writer in log.writers[rollup, key])
-                require(is_committed or not is_marked, "A8", f"an uncommitted bundle wrote to rollup {rollup}")
-                require(
-                    is_marked or not is_committed or rollup in frozen, "A8", f"a commit is missing on rollup {rollup}"
-                )
+                if is_marked or rollup not in frozen:  # A frozen rollup applies no further commits.
+                    outcome = "a commit is missing on" if is_committed else "an uncommitted bundle wrote to"
+                    require(not is_partial([is_marked], is_committed), "A8", f"{outcome} rollup {rollup}")
 
 
 def find_markers(bundle: Bundle) -> list[tuple[RollupId, str]]:

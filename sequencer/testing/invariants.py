@@ -1,4 +1,4 @@
-"""The safety invariants of the checker, as functions of blocks and state entries in their JSON-RPC form.
+"""The safety invariants that the chaos checker, the load generator, the simulator and the benchmarks share.
 
 Each checked bundle writes a unique key, its marker, on all of its rollups. The state therefore shows which legs took
 effect, whatever a node reports. This module imports no node code, so that it cannot share a bug with the node.
@@ -15,6 +15,7 @@ import msgpack
 
 Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
 State = dict[str, str]
+"""State entries in their JSON-RPC form."""
 
 
 class Violation(NamedTuple):
@@ -89,6 +90,11 @@ class Sample:
     """The balances of the checker's accounts on each anvil rollup, plus the fees that they have paid."""
 
 
+def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:
+    """Return whether a bundle's markers disagree with each other or with its outcome, which is None if unknown."""
+    return len({*present, is_committed} - {None}) > 1
+
+
 def check_atomicity(
     sample: Sample, markers: Iterable[Marker], decisions: Mapping[str, Decision]
 ) -> Iterator[Violation]:
@@ -107,7 +113,7 @@ def check_atomicity(
         is_committed = is_decided and decisions[marker.bundle_id].is_committed
         if is_committed and marker.must_abort:
             yield Violation("atomicity", sample.height, f"bundle {marker.bundle_id} committed although a leg fails")
-        elif present != (sampled if is_committed else []):
+        elif is_partial((rollup in present for rollup in sampled), is_committed):
             outcome = "committed" if is_committed else "did not commit"
             detail = f"bundle {marker.bundle_id} {outcome}, but took effect on {present} of {sampled}"
             yield Violation("atomicity", sample.height, detail)
@@ -115,35 +121,36 @@ def check_atomicity(
 
 def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Violation]:
     """Check that the sample has the expected totals (A17, A20). A total that `expected` lacks is added to it."""
-    totals = {"the fee token": sum_fees(sample)}
+    totals = {"the fee token": sum_fees(sample.system)}
     for rollup, state in sample.evm_rollups.items():
         # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
         balances = (bytes.fromhex(value[2:])[8:40] for key, value in state.items() if key.startswith("a/"))
         totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
     totals |= {f"wei on {rollup}": wei for rollup, wei in sample.client_wei.items()}
     if sample.is_complete:
-        totals |= sum_assets(sample)
+        totals |= sum_assets(sample.rollups.values())
     for name, total in totals.items():
         if total != expected.setdefault(name, total):
             detail = f"the supply of {name} changed from {expected[name]} to {total}"
             yield Violation("conservation", sample.height, detail)
 
 
-def sum_assets(sample: Sample) -> Counter[str]:
-    """Return the supply of each asset in balances, liquidity pools and undelivered messages."""
+def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str]:
+    """Return the supply of each asset in balances, pools and undelivered messages. Values may be in JSON-RPC form."""
     totals: Counter[str] = Counter()
-    for state in sample.rollups.values():
+    for state in states:
         for key, value in state.items():
             match key.split("/"):
                 case ["balance", asset, *_] | ["pool", *_, asset]:
                     totals[asset] += int(value)
                 case ["outbox", *_]:
-                    _, _, asset, _, _, amount, *_ = msgpack.unpackb(bytes.fromhex(value[2:]))
+                    message = bytes.fromhex(value[2:]) if isinstance(value, str) else value
+                    _, _, asset, _, _, amount, *_ = msgpack.unpackb(message)
                     totals[asset] += amount
     return totals
 
 
-def sum_fees(sample: Sample) -> int:
-    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees and burned fees."""
+def sum_fees(system: Mapping[str, str | int | bytes]) -> int:
+    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees and burned fees in the system state."""
     prefixes = ("deposit", "staked", "held", "burned")
-    return sum(int(value) for key, value in sample.system.items() if key.split("/")[0] in prefixes)
+    return sum(int(value) for key, value in system.items() if key.split("/")[0] in prefixes)

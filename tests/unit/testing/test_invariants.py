@@ -8,13 +8,14 @@ import pytest
 
 from sequencer.protocol.ethereum.state import Account
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
-from sequencer.testing.chaos.invariants import (
+from sequencer.testing.invariants import (
     Chain,
     Decision,
     Marker,
     Sample,
     check_atomicity,
     check_conservation,
+    is_partial,
     sum_assets,
 )
 
@@ -113,7 +114,7 @@ def test_message_in_flight_counts_towards_the_supply() -> None:
     message = CrossRollupMessage(3, 1, "gold", b"s" * 32, b"t" * 32, 70_000, b"i" * 32, 0, 0)
     sample = make_sample()
     sample.rollups["gamma"]["outbox/" + "69" * 32] = "0x" + message.to_bytes().hex()
-    assert sum_assets(sample) == {"gold": 7 + 2 + 3 + 70_000}
+    assert sum_assets(sample.rollups.values()) == {"gold": 7 + 2 + 3 + 70_000}
 
 
 @pytest.mark.parametrize("block", [make_block(1, digest="0x00"), make_block(1, commitment="0x00")])
@@ -131,10 +132,10 @@ def test_block_after_a_gap_is_not_indexed() -> None:
 
 
 def test_invariants_load_no_node_code() -> None:
-    program = "import sys, sequencer.testing.chaos.invariants; print(*sys.modules)"
+    program = "import sys, sequencer.testing.invariants; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    loaded = {name for name in modules if name.startswith(("sequencer", "p2p")) and ".chaos" not in name}
-    assert loaded == {"sequencer", "sequencer.testing.devnet"}
+    loaded = {name for name in modules if name.startswith(("sequencer", "p2p"))}
+    assert loaded == {"sequencer", "sequencer.testing", "sequencer.testing.invariants"}
 
 
 def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() -> None:
@@ -145,3 +146,22 @@ def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() 
     for is_committed in (True, False):
         (violation,) = check_atomicity(sample, markers, {"0x01": Decision(8, is_committed)})
         assert "took effect on ['a'] of ['a', 'b']" in violation.detail
+
+
+@pytest.mark.parametrize(
+    ("present", "is_committed", "expected"),
+    [
+        ([True, True], True, False),
+        ([False, False], False, False),
+        ([False, False], None, False),
+        ([True, True], None, False),
+        ([True, False], True, True),
+        ([False, True], None, True),
+        ([False, False], True, True),
+        ([True, True], False, True),
+    ],
+)
+def test_bundle_is_partial_if_markers_disagree_with_each_other_or_the_outcome(
+    present: list[bool], is_committed: bool | None, expected: bool
+) -> None:
+    assert is_partial(present, is_committed) is expected
