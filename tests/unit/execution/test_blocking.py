@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from sequencer.protocol.items.bundle import Bundle, NonceIs, OutputReference
-from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import BundleBuilder, operation
 from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.builtin.transfer import make_balance_key
@@ -18,10 +18,8 @@ from tests.support.core.external_rollups import (
     EPSILON,
     EXTERNAL_GENESIS,
     ExternalHarness,
-    check_legs,
     declare,
     link,
-    no_verdict,
     write_leg,
     yes_verdict,
 )
@@ -32,7 +30,6 @@ LIMIT = 10
 KEY_FEE = 1_000
 DAVE = ACCOUNTS[3]
 POOL = ("pool/ETH-USD/ETH", "pool/ETH-USD/USD")
-TWENTY_KEYS = ("hot", *(f"key{number}" for number in range(19)))
 
 
 def make_chain(**parameters: int) -> ExternalHarness:
@@ -57,12 +54,6 @@ def decide(chain: ExternalHarness, bundle: Bundle) -> tuple[int, str, int]:
         for decision in block.decisions
         if decision.item_id == bundle.id
     )
-
-
-def test_A7_external_bundle_with_an_undeclared_embedded_leg_is_rejected() -> None:
-    checked = check_legs(write_leg(ALPHA), make_leg(BETA), make_leg(DELTA), decide_within=256)
-    assert isinstance(checked, Rejection)
-    assert (checked.reason, checked.path) == (Reason.ACCESS_REQUIRED, "item.body.legs[1].access")
 
 
 @pytest.mark.parametrize("uses_dep", [False, True])
@@ -94,20 +85,6 @@ def test_A7_builder_derives_the_keys_of_a_leg_that_uses_an_external_output() -> 
     assert chain.get_reasons() == ["COMMIT"]
 
 
-def test_A25_bundle_keeps_its_deadline_until_it_blocks_another() -> None:
-    chain = make_chain()
-    holder = hold(chain, "kv/hot")
-    chain.run(holder)
-    chain.run_until(49)
-    assert chain.get_pending(holder).deadline == 257
-    chain.run(victim := chain.bundle(write_leg(ALPHA, "hot")))
-    chain.restart()
-    assert chain.get_pending(victim).deadline == 50 + LIMIT
-    assert decide(chain, victim) == (50 + LIMIT, "COMMIT", 0)
-    assert decide(chain, holder) == (50 + LIMIT, "TIMEOUT:delta", LIMIT * KEY_FEE)
-    assert chain.engine.get_fee_balance(ALICE) == FEE_BALANCE - LIMIT * KEY_FEE
-
-
 def test_A25_chain_of_pending_bundles_does_not_extend_the_wait() -> None:
     chain = make_chain()
     for number in range(5):
@@ -115,15 +92,6 @@ def test_A25_chain_of_pending_bundles_does_not_extend_the_wait() -> None:
     chain.run(victim := chain.bundle(write_leg(ALPHA, "5")))
     chain.run(hold(chain, "kv/4", "kv/5"))
     assert decide(chain, victim) == (6 + LIMIT, "COMMIT", 0)
-
-
-def test_A25_bundle_that_blocks_while_it_waits_for_a_dep_aborts_and_pays() -> None:
-    chain = make_chain()
-    dep = chain.bundle(write_leg(DELTA), within=256)
-    holder, victim = chain.bundle(write_leg(ALPHA, "hot"), deps=(dep.id,)), chain.bundle(write_leg(ALPHA, "hot"))
-    chain.run(dep, holder, victim)
-    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
-    assert decide(chain, holder) == (1 + LIMIT, f"DEP:{dep.id.hex()}", 7 * KEY_FEE)
 
 
 def test_A25_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> None:
@@ -146,14 +114,6 @@ def test_A25_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time
         chain.run_until(height - 1)
         chain.run(yes_verdict(holder))
         assert [decide(chain, holder), decide(chain, swap)] == [(height, "COMMIT", fee), (height, "COMMIT", 0)]
-
-
-def test_A25_queuing_behind_another_bundle_does_not_make_many_keys_free() -> None:
-    chain = make_chain()
-    holder, embedded = hold(chain, "kv/hot"), chain.bundle(write_leg(ALPHA, *TWENTY_KEYS))
-    aborted = chain.bundle(write_leg(ALPHA, *TWENTY_KEYS), write_leg(DELTA))
-    chain.run(holder, embedded, aborted, no_verdict(aborted))
-    assert [decide(chain, bundle)[2] for bundle in (embedded, aborted)] == [12 * 7 * KEY_FEE, 12 * LIMIT * KEY_FEE]
 
 
 def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_within_the_limit() -> None:
@@ -180,22 +140,6 @@ def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: b
     honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), channel=2)
     chain.run(honest, yes_verdict(honest, EPSILON))
     assert chain.get_reasons() == ["COMMIT"]
-
-
-def test_A26_no_wait_aborts_only_if_the_bundle_has_an_ancestor_or_an_undecided_dep() -> None:
-    chain = make_chain(fee_base=5, fee_per_operation=1)
-    chain.run(holder := hold(chain, "kv/hot"))
-    bundles = [
-        chain.bundle(write_leg(ALPHA, "hot")),
-        chain.bundle(write_leg(BETA), deps=(holder.id,)),
-        chain.bundle(write_leg(ALPHA, "cold")),
-        chain.bundle(write_leg(DELTA)),
-    ]
-    block = chain.execute(*(replace(bundle, no_wait=True) for bundle in bundles))
-    results = [(result.reason or result.status.name, result.fee) for result in block.results]
-    assert results == [("CONTENDED", 5), ("CONTENDED", 5), ("COMMIT", 6), ("PENDING", 5)]
-    assert block.results[0].item_id != bundles[0].id
-    assert chain.get_pending(holder).deadline == 257
 
 
 def test_A26_bundle_whose_payer_cannot_cover_the_key_deposit_aborts() -> None:

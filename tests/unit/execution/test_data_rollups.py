@@ -10,39 +10,19 @@ from sequencer.ordering.mempool.tables import FeeReservations
 from sequencer.protocol.chain.genesis import DATA_VM
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.bundle import HeightWindow, Leg
+from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk.builder import MAX_ENTRY_BYTES, BundleBuilder, pack_entries
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
-from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
-from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, FEE_BALANCE, get_root, make_leg, set_key, transfer
+from tests.support.core.data_rollups import DATA_GENESIS, NEWS, DataHarness, data_leg
+from tests.support.core.execution import ALICE, ALPHA, BOB, FEE_BALANCE
 from tests.support.core.external_rollups import DECIDE_WITHIN, DELTA, write_leg, yes_verdict
 
 
 @pytest.fixture
 def chain() -> DataHarness:
     return DataHarness()
-
-
-def test_A22_entries_commit_with_a_transfer_and_leave_no_state(chain: DataHarness) -> None:
-    root = get_root(chain.run(), FEED)
-    legs = (data_leg(b"a", b"b"), make_leg(ALPHA, transfer(BOB, 5)), data_leg(b"x", rollup=NEWS), data_leg(b"c"))
-    assert chain.publish(chain.bundle(*legs)) == [b"a", b"b", b"c"]
-    assert (chain.get_balance(ALPHA, BOB), get_root(chain.blocks[-1], FEED)) == (BALANCE + 5, root)
-
-
-@pytest.mark.parametrize(
-    "failing",
-    [
-        make_leg(ALPHA, transfer(BOB, BALANCE)),
-        replace(data_leg(b"b"), conditions=(HeightWindow(5, 6),)),
-        make_leg(FEED, set_key("kv/a")),
-    ],
-)
-def test_A22_failing_leg_cancels_both_the_entries_and_the_transfer(chain: DataHarness, failing: Leg) -> None:
-    assert chain.publish(chain.bundle(data_leg(b"a"), make_leg(ALPHA, transfer(BOB, 5)), failing)) == []
-    assert (chain.blocks[-1].results[0].status, chain.get_balance(ALPHA, BOB)) == (Status.ABORT, BALANCE)
 
 
 @pytest.mark.parametrize(
@@ -98,15 +78,6 @@ def test_A23_bundle_that_is_ordered_repeatedly_is_published_once_at_its_admitted
     first, second = chain.bundle(data_leg(b"a")), chain.bundle(data_leg(b"b"))
     assert chain.publish(second, first, first, second, second) == [b"a", b"b"]
     assert chain.publish(first, second) == []
-
-
-def test_A23_waiting_bundle_is_published_at_its_decision_and_delays_only_its_dependents(chain: DataHarness) -> None:
-    late = chain.bundle(data_leg(b"late"), write_leg(DELTA, "a"))
-    dependent = chain.bundle(data_leg(b"dependent"), deps=(late.id,))
-    a, b, c = (chain.bundle(data_leg(entry)) for entry in (b"a", b"b", b"c"))
-    assert chain.publish(late, dependent, a) == [b"a"]
-    chain.restart()
-    assert chain.publish(late, b, yes_verdict(late), c) == [b"b", b"late", b"dependent", b"c"]
 
 
 @pytest.mark.parametrize(

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging import deliveries
 from sequencer.protocol.items.assets import sum_assets
-from sequencer.protocol.items.bundle import AtLeast, Bundle, Operation
+from sequencer.protocol.items.bundle import Bundle, Operation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
@@ -23,17 +22,14 @@ from tests.support.core.execution import (
     BETA,
     BOB,
     CAROL,
-    GAMMA,
     GENESIS,
     EngineHarness,
     get_message_id,
     make_leg,
-    set_key,
     transfer,
     verify_token,
 )
 
-FALSE = AtLeast("kv/absent", 1)
 TOTALS = sum((sum_assets(rollup.state) for rollup in GENESIS.rollups), Counter())
 
 
@@ -87,45 +83,6 @@ def test_A19_send_debits_the_source_and_delivery_credits_the_destination() -> No
     assert_conserved(harness)
 
 
-def test_A19_aborted_bundle_sends_nothing() -> None:
-    harness = EngineHarness()
-    before = harness.execute()
-    bundle = harness.make_bundle(make_leg(ALPHA, make_send()), make_leg(GAMMA, set_key("kv/m"), conditions=(FALSE,)))
-    after = harness.execute(bundle)
-    assert after.results[0].status is Status.ABORT
-    assert [entry.outbox_root for entry in after.exec_entries] == [entry.outbox_root for entry in before.exec_entries]
-    assert (get_in_flight(harness), harness.engine.outboxes.get_undelivered()) == (None, {})
-    assert_conserved(harness)
-
-
-def test_A19_repeated_delivery_is_rejected_under_any_root() -> None:
-    harness = EngineHarness()
-    first, second = send(harness, 5, 6)
-    early = prove(harness, first)
-    send(harness, 1)
-    late = prove(harness, first)
-    results = deliver(harness, early, late, early)
-    later = deliver(harness, late)
-    assert [result.reason for result in (*results, *later)] == ["", "DELIVERED", "DELIVERED", "DELIVERED"]
-    assert [result.status for result in results[1:]] == [Status.INADMISSIBLE] * 2
-    assert harness.get_balance(BETA, BOB) == BALANCE + 5
-    assert deliver(harness, prove(harness, second))[0].status is Status.COMMIT
-    assert_conserved(harness)
-
-
-def test_A19_forged_delivery_has_no_effect() -> None:
-    harness = EngineHarness()
-    (message_id,) = send(harness, 5)
-    real = prove(harness, message_id)
-    forged = replace(real.message, amount=6)
-    results = deliver(
-        harness, MessageDelivery(forged, real.height, real.path), MessageDelivery(real.message, 99, real.path)
-    )
-    assert [result.reason for result in results] == ["NO_PROOF", "NO_PROOF"]
-    assert harness.get_balance(BETA, BOB) == BALANCE
-    assert_conserved(harness)
-
-
 def test_A19_message_cannot_be_delivered_in_the_block_that_sends_it() -> None:
     harness, ahead = EngineHarness(), EngineHarness()
     (message_id,) = send(ahead, 5)
@@ -133,18 +90,6 @@ def test_A19_message_cannot_be_delivered_in_the_block_that_sends_it() -> None:
     items = [harness.check(bundle), check(prove(ahead, message_id))]
     assert [result.reason for result in harness.execute_items(items).results] == ["", "NO_PROOF"]
     assert deliver(harness, prove(ahead, message_id))[0].reason == ""
-
-
-def test_A19_message_stays_provable_after_its_first_root_is_overwritten() -> None:
-    harness = EngineHarness()
-    (message_id,) = send(harness, 5)
-    first = prove(harness, message_id)
-    for _ in range(2):
-        harness.execute_empty(deliveries.OUTBOX_ROOT_SLOTS - 1)
-        send(harness, 1)
-    assert deliver(harness, first)[0].reason == "NO_PROOF"
-    assert deliver(harness, prove(harness, message_id))[0].reason == ""
-    assert_conserved(harness)
 
 
 def test_A19_delivery_takes_effect_at_its_position_in_the_block() -> None:

@@ -1,4 +1,4 @@
-"""Dry runs, failure details and state queries for bundles that touch an external rollup."""
+"""Dry runs, failure details and state queries, mostly for bundles that touch an external rollup."""
 
 from __future__ import annotations
 
@@ -6,9 +6,21 @@ import pytest
 
 from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.bundle import (
+    AtLeast,
+    Equals,
+)
 from sequencer.protocol.items.outcome import Status
-from tests.support.core.execution import ALPHA, BALANCE, BOB, make_child, make_leg, transfer
+from tests.support.core.execution import (
+    ALPHA,
+    BALANCE,
+    BOB,
+    GAMMA,
+    EngineHarness,
+    make_child,
+    make_leg,
+    transfer,
+)
 from tests.support.core.external_rollups import DELTA, ExternalHarness, no_verdict, write_leg, yes_verdict
 
 RUNS = frozenset({DELTA})
@@ -116,3 +128,11 @@ def test_dry_run_during_a_block_uses_the_last_finished_block() -> None:
     other.execute_items(items)
     assert during == [before, before]
     assert chain.engine.take_snapshot() == other.engine.take_snapshot()
+
+
+def test_explanation_truncates_long_values() -> None:
+    harness = EngineHarness()
+    bundle = harness.make_bundle(make_leg(GAMMA, conditions=(Equals("kv/a", b"x" * 1_024),)))
+    harness.execute(bundle)
+    (failure,) = harness.engine.get_failures(bundle.id)
+    assert (failure.expected, failure.actual) == ("0x" + "78" * 32 + "…", "null")

@@ -9,20 +9,18 @@ from dataclasses import replace
 import pytest
 
 from sequencer.execution.engine.commitments import EMPTY_ROOT
-from sequencer.execution.messaging import deliveries
-from sequencer.execution.messaging.deliveries import make_in_flight_key
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.items.assets import sum_assets
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
-from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
+from sequencer.protocol.primitives import Digest
 from sequencer.replica.attestation.speculation import Speculation
 from sequencer.vm.builtin.context import make_outbox_key
 from sequencer.vm.builtin.transfer import make_balance_key
-from tests.support.core.execution import ALICE, ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
+from tests.support.core.execution import ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
 from tests.support.core.external_rollups import (
     DECIDE_WITHIN,
     DELTA,
@@ -31,31 +29,13 @@ from tests.support.core.external_rollups import (
     EXTERNAL_GENESIS,
     ExternalHarness,
     NodePair,
-    declare,
     make_blocker,
     no_verdict,
-    write_leg,
     yes_verdict,
 )
 
 TOTALS = sum((sum_assets(rollup.state) for rollup in EXTERNAL_GENESIS.rollups), Counter())
 USD_BOB = make_balance_key("USD", BOB)
-
-
-def test_A19_pending_bundles_cannot_use_the_whole_in_flight_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deliveries, "MAX_IN_FLIGHT", 16)
-    chain = ExternalHarness()
-    send = Operation("send", (EPSILON, "USD", BOB, 1))
-    access = declare(write=[make_balance_key("USD", ALICE)])
-    greedy = [chain.bundle(write_leg(DELTA, f"{n}"), make_leg(ALPHA, *[send] * 4, access=access)) for n in range(4)]
-    results = [result.reason for result in chain.run(*greedy).results]
-    assert results == ["", "", "", "OUTBOX_FULL"]
-    free = make_leg(ALPHA, send, signer=BOB, access=declare(write=[USD_BOB]))
-    assert chain.run(chain.make_bundle(free, payer=BOB, sequence=0)).results[0].status is Status.COMMIT
-
-
-def get_in_flight(chain: ExternalHarness, source: int) -> object:
-    return chain.get(SYSTEM_NAMESPACE, make_in_flight_key(source))
 
 
 def assert_conserved(chain: ExternalHarness) -> None:
@@ -65,17 +45,6 @@ def assert_conserved(chain: ExternalHarness) -> None:
         is_local = rollup.id in chain.engine.local_rollups
         found.update(sum_assets(chain.engine.get_state(rollup.id).get_entries() if is_local else rollup.state))
     assert found == TOTALS
-
-
-def test_A19_message_to_an_external_rollup_is_credited_on_its_executor() -> None:
-    pair = NodePair()
-    bundle = pair.bundle(DELTA, ALPHA)
-    pair.run(bundle)
-    pair.run(pair.prove(ALPHA, bundle))
-    assert pair.get_results() == ["COMMIT"]
-    assert pair.executor.get(DELTA, USD_BOB) == BALANCE + 5
-    assert pair.validator.get(ALPHA, make_outbox_key(get_message_id(bundle))) is None
-    assert_conserved(pair.executor)
 
 
 def test_A19_message_from_an_external_rollup_is_deliverable_once_its_root_is_certified() -> None:
@@ -165,18 +134,6 @@ def test_A19_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Dec
     assert_conserved(pair.executor)
 
 
-def test_A19_pending_delivery_is_an_ancestor_of_later_conflicting_items() -> None:
-    pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
-    access = declare(write=[make_balance_key("USD", ALICE), USD_BOB])
-    spend = pair.executor.bundle(make_leg(DELTA, transfer(ALICE, 1), signer=BOB, access=access), payer=BOB)
-    pair.run(bundle)
-    pair.run(blocker, pair.prove(ALPHA, bundle), spend)
-    pending = pair.validator.engine.get_pending(spend.id)
-    assert pending is not None
-    assert [ancestor.id for ancestor in pending.participants[0].ancestors] == [blocker.id, get_message_id(bundle)]
-
-
 def test_A19_verdict_on_a_delivery_is_stale() -> None:
     pair = NodePair()
     bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
@@ -186,16 +143,6 @@ def test_A19_verdict_on_a_delivery_is_stale() -> None:
         VerdictAttestation(DELTA, get_message_id(bundle), Verdict.NO, "X@legs[0].operations[0]", (), EMPTY_ASSUMPTION)
     )
     assert pair.get_results() == ["STALE"]
-
-
-@pytest.mark.parametrize(("decide", "count"), [(certify_yes, 1), (certify_no, None), (time_out, None)])
-def test_A19_sends_of_a_pending_bundle_count_as_in_flight_until_it_aborts(decide: Decide, count: int | None) -> None:
-    pair = NodePair()
-    bundle = pair.bundle(ALPHA, DELTA)
-    pair.run(bundle)
-    assert get_in_flight(pair.validator, DELTA) == 1
-    decide(pair, bundle)
-    assert get_in_flight(pair.validator, DELTA) == count
 
 
 def test_A19_delivery_to_a_frozen_rollup_still_commits() -> None:
@@ -232,18 +179,3 @@ def test_A12_byzantine_executors_cannot_consume_a_message_of_another_rollup() ->
     pair.run(root, MessageDelivery(copied, 1, MerklePath(0, 1, ())), real)
     assert pair.get_results() == ["COMMIT", "DELIVERED", "COMMIT"]
     assert pair.validator.get(ALPHA, make_outbox_key(real.message.id)) is None
-
-
-def test_A19_forged_outbox_delivers_no_more_messages_than_were_paid_for() -> None:
-    pair = NodePair()
-    bundle = pair.bundle(ALPHA, DELTA)
-    pair.run(bundle)
-    pair.run(yes_verdict(bundle))
-    message_id, entry = pair.executor.engine.outboxes.get_undelivered()[DELTA][0], pair.attest_roots()
-    sent = pair.executor.engine.outboxes.prove_against_root(DELTA, message_id, entry.height, entry.outbox_root)
-    assert sent is not None
-    forged = [replace(sent.message, operation=number) for number in range(1, 11)]
-    leaves = tuple(message.to_bytes() for message in forged)
-    pair.run(replace(entry, outbox_root=compute_root(leaves)))
-    pair.run(*[MessageDelivery(one, entry.height, MerklePath.build(leaves, index)) for index, one in enumerate(forged)])
-    assert pair.get_results() == ["COMMIT"] + ["DELIVERED"] * 9

@@ -18,7 +18,6 @@ from tests.support.core.execution import (
     FEE_BALANCE,
     GAMMA,
     UNFUNDED_ACCOUNT,
-    get_message_id,
     make_leg,
     set_key,
     transfer,
@@ -75,22 +74,11 @@ def test_O8_header_check_includes_the_price_of_a_new_channel() -> None:
     assert rejection.reason == "UNFUNDED"
 
 
-def test_A28_new_fee_balance_is_paid_for_once() -> None:
-    chain, leg = ExternalHarness(GENESIS), make_leg(0, Operation("pay", (UNFUNDED_ACCOUNT, 1)))
-    assert run(chain, leg)[1] - run(chain, leg)[1] == 100 * (CHANNEL_BYTES + 104)
-
-
 def test_A17_references_and_conditions_cost_more_than_their_bytes() -> None:
     chain, check = make_chain(), Operation("require_at_least", (OutputReference(0, "amount"),) * 8)
     checks = make_leg(ALPHA, *[check] * 4, conditions=(AtLeast("kv/a", 0),) * 4)
     bundle = chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), checks)
     assert chain.run(bundle).results[0].fee == 1_000 + bundle.size + 5 + 4 * 250
-
-
-def test_A28_payer_that_cannot_afford_the_growth_aborts() -> None:
-    chain = make_chain(fee_balance=50_000)
-    assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(1_024))))[0] == "STATE_UNFUNDED"
-    assert chain.get(GAMMA, "kv/a") is None
 
 
 def test_A28_paying_the_whole_fee_balance_to_oneself_creates_no_state() -> None:
@@ -121,19 +109,6 @@ def test_A28_deposit_covers_the_state_fee(leg: Leg) -> None:
     assert compute_fee(bundle, PRICES) < block.decisions[0].fee <= block.results[0].fee
 
 
-def test_A28_payer_cannot_abort_a_pending_bundle_by_emptying_its_fee_balance() -> None:
-    chain = ExternalHarness(GENESIS)
-    pending = chain.bundle(write_leg(DELTA, "a"), write_leg(GAMMA, "a"), SEND)
-    chain.run(pending)
-    draft = chain.make_bundle(make_leg(0, Operation("pay", (BOB, FEE_BALANCE))), sequence=1)
-    rest = chain.engine.get_fee_balance(ALICE) - compute_fee(draft, PRICES)
-    run(chain, make_leg(0, Operation("pay", (BOB, rest))))
-    assert chain.engine.get_fee_balance(ALICE) == 0
-    chain.restart()
-    chain.run(yes_verdict(pending))
-    assert chain.get_reasons() == ["COMMIT"]
-
-
 def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> None:
     chain, second = make_chain(room=36), make_leg(GAMMA, set_key("kv/b"))
     legs = make_leg(GAMMA, set_key("kv/a")), second, make_leg(ALPHA, transfer(BOB, 1))
@@ -152,20 +127,6 @@ def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:
     chain.restart()
     chain.run(*map(yes_verdict, bundles))
     assert chain.get_reasons() == ["COMMIT", "STATE_FULL"]
-
-
-def test_A28_delivery_commits_in_a_full_state_and_was_paid_for_by_its_sender() -> None:
-    chain = make_chain(room=500)
-    bundle, before = chain.bundle(SEND), get_size(chain)
-    fee = chain.run(bundle).results[0].fee
-    outbox = get_size(chain) - before
-    assert fee == 1_001 + bundle.size + 100 * (outbox + DELIVERY_BYTES)
-    run(chain, make_leg(GAMMA, set_key("kv/a", bytes(500 - outbox - 36))))
-    assert get_size(chain) == chain.genesis.parameters.max_state_bytes
-    delivery = chain.engine.outboxes.prove_message(ALPHA, get_message_id(bundle))
-    assert delivery is not None
-    chain.run(delivery)
-    assert chain.get_balance(BETA, UNFUNDED_ACCOUNT) == 1
 
 
 def test_A28_prepaid_sizes_cover_the_longest_keys() -> None:

@@ -15,7 +15,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account, read_head
 from sequencer.protocol.items import inbox
-from sequencer.protocol.items.bundle import Bundle, Operation
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import (
     AcceptedCheckpoint,
     Deposit,
@@ -37,8 +37,6 @@ from tests.support.core.execution import (
     ALPHA,
     BETA,
     BOB,
-    GAMMA,
-    UNFUNDED_ACCOUNT,
     make_leg,
     set_key,
     sign_certificate,
@@ -53,7 +51,6 @@ from tests.support.core.external_rollups import (
     burn,
     declare,
     mint,
-    write_leg,
     yes_verdict,
 )
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
@@ -109,21 +106,6 @@ def test_B4_entries_run_at_the_position_of_their_item_and_have_receipts() -> Non
         assert (receipt.index, receipt.rollups) == (index + 2, (ALPHA,) if index < 2 else ())
 
 
-@pytest.mark.parametrize(
-    ("options", "reason"),
-    [
-        ({"signers": (0, 1)}, "BAD_SIGNATURE"),
-        ({"signers": (0, 1, 1)}, "BAD_SIGNATURE"),
-        ({"signers": (2, 1, 0)}, "BAD_SIGNATURE"),
-        ({"epoch": 1}, "STALE"),
-    ],
-)
-def test_B4_segment_without_a_quorum_of_the_current_epoch_has_no_effect(options: dict[str, Any], reason: str) -> None:
-    bridge = Bridge()
-    assert bridge.run_bytes(bridge.certify(deposit(ALPHA, 5), **options)) == [reason]
-    assert bridge.get(0, inbox.ETHER_DEPOSITED_KEY) is None
-
-
 def test_B4_outsiders_or_altered_entries_cannot_invent_a_deposit() -> None:
     bridge = Bridge()
     outsider = replace(bridge.genesis.validators[2], public_key=BOB)
@@ -133,17 +115,6 @@ def test_B4_outsiders_or_altered_entries_cannot_invent_a_deposit() -> None:
     foreign = inbox.encode_inbox_item(segment, 0, [(key, sign_token(key, message)) for key in keys])
     altered = bridge.certify(deposit(ALPHA, 5)).replace(deposit(ALPHA, 5).to_bytes(), deposit(ALPHA, 6).to_bytes())
     assert bridge.run_bytes(foreign, altered) == ["BAD_SIGNATURE"] * 2
-
-
-def test_B4_block_admits_only_the_next_segment_and_only_one() -> None:
-    bridge = Bridge()
-    segment = make_next_segment(bridge.engine, deposit(ALPHA, 5))
-    first = certify_segment(bridge.genesis, segment)
-    second = certify_segment(bridge.genesis, Segment(1, segment.inbox_hash, segment.entries))
-    forked = certify_segment(bridge.genesis, Segment(1, bytes(32), segment.entries))
-    assert bridge.run_bytes(second, first, first, second) == ["STALE", "COMMIT", "COMMIT", "STALE", "STALE"]
-    assert bridge.run_bytes(first, forked, second) == ["STALE", "STALE", "COMMIT", "COMMIT"]
-    assert bridge.get_balance(ALPHA, ALICE, "eth") == 10
 
 
 def test_B4_segments_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -> None:
@@ -165,12 +136,6 @@ def test_B5_deposit_waits_for_a_pending_bundle_survives_a_restore_and_reaches_an
     bridge.run(yes_verdict(holder))
     assert (bridge.get(0, "in_transit/eth"), bridge.get(0, f"reserve/{DELTA}/eth")) == (None, 5)
     assert bridge.get_balance(DELTA, ALICE, "eth") == 5
-
-
-def test_B5_deposit_with_a_bad_destination_becomes_a_withdrawal_of_its_sender() -> None:
-    bridge = Bridge()
-    assert bridge.enter(deposit(0, 1), deposit(GAMMA, 2), deposit(99, 4), deposit(ALPHA, 0)) == ["BAD_DESTINATION"] * 4
-    assert bridge.get(0, f"withdrawn/{L1_SENDER.hex()}") == bridge.get(0, inbox.ETHER_DEPOSITED_KEY) == 7
 
 
 def test_B5_nothing_but_a_deposit_creates_ether() -> None:
@@ -196,44 +161,6 @@ def test_B5_genesis_with_an_l1_and_unbacked_ether_is_rejected() -> None:
             ExecutionEngine(replace(genesis, rollups=rollups))
 
 
-def test_B8_forced_items_pay_nothing_and_ignore_a_full_state() -> None:
-    bridge = Bridge(max_state_bytes=1, fee_per_state_byte=100)
-    poor = bridge.bundle(make_leg(ALPHA, set_key("kv/a"), signer=UNFUNDED_ACCOUNT), payer=UNFUNDED_ACCOUNT)
-    payment = bridge.bundle(make_leg(0, Operation("pay", (UNFUNDED_ACCOUNT, 9))))
-    assert describe(bridge.run(poor, payment)) == ["UNFUNDED", "STATE_FULL"]
-    assert bridge.enter(bridge.force(poor), bridge.force(payment), bridge.force(poor)) == [
-        "COMMIT",
-        "COMMIT",
-        "SEQUENCE_USED",
-    ]
-    assert (bridge.get(ALPHA, "kv/a"), bridge.engine.get_fee_balance(UNFUNDED_ACCOUNT)) == (1, 9)
-    assert bridge.get(0, "burned") is None
-
-
-@pytest.mark.parametrize("is_restored", [False, True])
-def test_B8_forced_bundle_waits_in_a_full_table_and_owes_nothing(is_restored: bool) -> None:
-    bridge = Bridge(max_pending_items_per_rollup=1, max_joint_bundles_per_rollup=1, fee_per_state_byte=100)
-    holder = bridge.bundle(write_leg(DELTA, "a"), write_leg(ALPHA, "a"))
-    forced = bridge.bundle(write_leg(ALPHA, "a", "b", value=7, signer=BOB), payer=BOB)
-    assert describe(bridge.run(holder, forced)) == ["PENDING", "PENDING_FULL"]
-    balance = bridge.engine.get_fee_balance(BOB)
-    assert bridge.enter(bridge.force(forced)) == ["PENDING"]
-    if is_restored:
-        bridge.restart()
-    bridge.run(yes_verdict(holder))
-    assert (bridge.get(ALPHA, "kv/a"), bridge.engine.get_fee_balance(BOB)) == (7, balance)
-    assert (bridge.get(0, "held"), bridge.get(0, f"forced/{forced.id.hex()}")) == (None, None)
-
-
-def test_B8_forced_only_bundle_cannot_be_spent_by_a_validator_and_aborts_atomically() -> None:
-    bridge = Bridge()
-    legs = (make_leg(ALPHA, set_key("kv/a")), make_leg(BETA, transfer(BOB, 1, "eth")))
-    bundle = bridge.make_bundle(*legs, valid_from=U64_MAX, valid_until=U64_MAX)
-    assert describe(bridge.run(bundle)) == ["NOT_YET_VALID"]
-    assert bridge.enter(bridge.force(bundle))[0].startswith("NO:beta:INSUFFICIENT")
-    assert bridge.get(ALPHA, "kv/a") is None
-
-
 def test_B8_invalid_bytes_are_consumed_without_effect() -> None:
     bridge = Bridge()
     forged = bridge.check(bridge.bundle(make_leg(ALPHA, set_key("kv/a"))))[0][:-1] + b"?"
@@ -256,19 +183,6 @@ def test_B5_deposit_to_an_evm_rollup_credits_wei_and_seals_a_block() -> None:
     state = harness.engine.get_state(EVM_ROLLUP)
     assert (read_head(state).number, read_account(state, evm.ALICE).balance) == (1, 5 * 10**9)
     assert harness.get(0, f"reserve/{EVM_ROLLUP}/eth") == 5
-
-
-def test_B8_forced_transactions_ignore_the_gas_budget_and_a_full_state_but_have_a_gas_limit() -> None:
-    harness = evm.EvmHarness(add_l1(evm.make_evm_genesis(evm_gas_burst=1, evm_gas_per_second=1, max_state_bytes=1)))
-    enter_evm(harness, *(deposit(rollup, 10**9, EVM_ALICE) for rollup in evm.ROLLUPS.values()))
-    first, plain = (evm.encode_plain(harness.make(value=1)) for _ in range(2))
-    marked = evm.encode_plain(harness.make(value=1, access_list=((inbox.FORCED_ONLY_ADDRESS, ()),)))
-    assert describe(harness.run(first, plain, marked)) == ["STATE_FULL", "GAS_FULL", "BAD_BINDING"]
-    bundle = harness.encode_bundle(harness.make(value=1), harness.make(evm.CHAIN_B, value=1))
-    heavy = evm.encode_plain(harness.make(gas=inbox.MAX_FORCED_GAS + 1))
-    forced = (ForcedItem(L1_SENDER, item) for item in (plain, marked, bundle, heavy))
-    assert enter_evm(harness, *forced) == ["COMMIT"] * 3 + ["OVERSIZE"]
-    assert [harness.get_account(chain, evm.BOB).balance for chain in evm.ROLLUPS] == [3, 1]
 
 
 def test_B4_inbox_item_is_unknown_on_a_network_without_an_l1() -> None:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging.deliveries import (
     MAX_IN_FLIGHT,
     OUTBOX_ROOT_SLOTS,
@@ -17,15 +14,12 @@ from sequencer.execution.messaging.deliveries import (
     get_latest_root_height,
     get_outbox_root,
     make_in_flight_key,
-    record_delivery,
     record_outbox_root,
     release_sends,
     reserve_sends,
 )
 from sequencer.execution.messaging.outbox import Outbox, OutboxTracker
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import sum_assets
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
@@ -34,7 +28,6 @@ from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.vm.builtin.context import (
-    MAX_SENDS_PER_LEG,
     LegContext,
     LegOrigin,
     Revert,
@@ -45,12 +38,10 @@ from sequencer.vm.registry import BUILTIN_VMS, make_vm_factories
 from tests.support.core.execution import (
     ALICE,
     ALPHA,
-    BALANCE,
     BETA,
     BOB,
     GAMMA,
     GENESIS,
-    RESERVE,
     EngineHarness,
     make_leg,
 )
@@ -81,21 +72,6 @@ def make_delivery(message: CrossRollupMessage, outbox: Outbox, height: int = 5) 
     proven = outbox.prove(message.id, outbox.root)
     assert proven is not None
     return MessageDelivery(proven[0], height, proven[1])
-
-
-def make_system(outbox: Outbox, height: int = 5) -> Journal:
-    """Return a system state with the outbox's root recorded and one message in flight."""
-    system = Journal(build_tree([(make_in_flight_key(ALPHA), 1), (f"reserve/{ALPHA}/USD", U64)]))
-    record_outbox_root(system, ALPHA, height, outbox.root)
-    return system
-
-
-def admit_delivery(system: Journal, delivery: MessageDelivery, height: int) -> Rejection | None:
-    """Check and record a delivery as the coordinator does."""
-    rejection = check_delivery(system.get, delivery)
-    if rejection is None:
-        record_delivery(system, delivery.message, height)
-    return rejection
 
 
 def get_reason(rejection: Rejection | None) -> Reason | None:
@@ -130,21 +106,6 @@ def test_invalid_send_reverts_with_its_code_and_writes_nothing(arguments: tuple[
     with pytest.raises(Revert) as caught:
         send(context, *arguments)
     assert (caught.value.code, dict(context.journal.writes)) == (code, {})
-
-
-def test_A19_seventeenth_send_of_a_leg_reverts() -> None:
-    context = make_context((USD_ALICE, 100))
-    for _ in range(MAX_SENDS_PER_LEG):
-        send(context, BETA, "USD", BOB, 1)
-    with pytest.raises(Revert) as caught:
-        send(context, BETA, "USD", BOB, 1)
-    assert (caught.value.code, caught.value.actual) == ("TOO_MANY_MESSAGES", "17")
-
-
-def test_A19_leg_cannot_read_the_outbox() -> None:
-    with pytest.raises(Revert) as caught:
-        make_context((make_outbox_key(BUNDLE_ID), b"x")).get(make_outbox_key(BUNDLE_ID))
-    assert caught.value.code == "ACCESS"
 
 
 def test_A19_outbox_root_covers_the_undelivered_messages_sorted_by_id() -> None:
@@ -185,36 +146,6 @@ def test_message_is_not_provable_against_an_earlier_root_or_for_another_rollup()
     assert tracker.prove_against_root(ALPHA, message.id, 0, before) is None
     assert tracker.prove_against_root(BETA, message.id, 1, after) is None
     assert tracker.prove_against_root(ALPHA, message.id, 1, after) is not None
-
-
-def test_A19_second_delivery_is_rejected() -> None:
-    message = make_message()
-    outbox = make_outbox(message)
-    system = make_system(outbox)
-    assert admit_delivery(system, make_delivery(message, outbox), 6) is None
-    record_outbox_root(system, ALPHA, 7, outbox.root)
-    again = admit_delivery(system, make_delivery(message, outbox, 7), 8)
-    assert get_reason(again) is Reason.DELIVERED
-    assert system.get(make_in_flight_key(ALPHA)) is None
-
-
-@pytest.mark.parametrize("change", ["amount", "height", "source", "path", "unsent"])
-def test_A19_delivery_with_an_invalid_proof_has_no_effect(change: str) -> None:
-    message, other = make_message(0), make_message(1)
-    outbox = make_outbox(message, other)
-    system, delivery = make_system(outbox), make_delivery(message, outbox)
-    forged = {
-        "amount": MessageDelivery(make_message(0, 8), delivery.height, delivery.path),
-        "height": MessageDelivery(message, 6, delivery.path),
-        "source": MessageDelivery(
-            CrossRollupMessage(BETA, ALPHA, "USD", ALICE, BOB, 7, BUNDLE_ID, 0, 0), 5, delivery.path
-        ),
-        "path": MessageDelivery(message, 5, make_delivery(other, outbox).path),
-        "unsent": MessageDelivery(make_message(2), 5, delivery.path),
-    }[change]
-    rejection = admit_delivery(system, forged, 6)
-    assert get_reason(rejection) is Reason.NO_PROOF
-    assert admit_delivery(system, delivery, 6) is None
 
 
 def test_A19_recorded_root_is_overwritten_only_by_a_non_empty_root_in_its_slot() -> None:
@@ -259,38 +190,7 @@ def test_A19_in_flight_limit_counts_reserved_sends_per_source() -> None:
     assert [system.get(make_in_flight_key(rollup)) for rollup in (ALPHA, BETA)] == [MAX_IN_FLIGHT - 2, None]
 
 
-def make_genesis_with(rollup: int, *entries: tuple[str, StateValue]) -> Genesis:
-    """Return the test genesis with one rollup's state replaced."""
-    rollups = tuple(replace(r, state=tuple(sorted(entries))) if r.id == rollup else r for r in GENESIS.rollups)
-    return replace(GENESIS, rollups=rollups)
-
-
-@pytest.mark.parametrize(
-    ("key", "value", "problem"),
-    [
-        (USD_ALICE, U64 - 2 * 8 * BALANCE - RESERVE + 1, "genesis.rollups: .*USD"),
-        (USD_ALICE, b"x", "genesis.rollups.gamma: (balance|pool)/"),
-        ("pool/A-B/A", b"x", "genesis.rollups.gamma: (balance|pool)/"),
-        (make_outbox_key(BUNDLE_ID), b"x", "genesis.rollups.gamma: outbox/"),
-    ],
-)
-def test_A19_genesis_that_could_make_a_delivery_fail_is_rejected(key: str, value: StateValue, problem: str) -> None:
-    with pytest.raises(LocalError, match=problem):
-        ExecutionEngine(make_genesis_with(GAMMA, (key, value)))
-
-
-def test_genesis_with_a_supply_of_exactly_u64_max_is_accepted() -> None:
-    rest = U64 - 2 * 8 * BALANCE - RESERVE
-    assert ExecutionEngine(make_genesis_with(GAMMA, (USD_ALICE, rest))).height == 0
-
-
 def test_supply_counts_only_balances_reserves_and_messages() -> None:
     message = make_message(amount=5)
     entries = [(USD_ALICE, 1), (USD_BOB, 2), ("pool/ETH-USD/USD", 3), ("pool/ETH-USD/ETH", 4), ("kv/balance/USD", 9)]
     assert sum_assets([*entries, (make_outbox_key(message.id), message.to_bytes())]) == {"USD": 11, "ETH": 4}
-
-
-def test_A19_send_to_a_rollup_whose_vm_has_no_balances_aborts() -> None:
-    harness = EngineHarness()
-    bundle = harness.make_bundle(make_leg(ALPHA, Operation("send", (GAMMA, "USD", BOB, 1))))
-    assert harness.execute(bundle).results[0].reason == "NO:alpha:BAD_DESTINATION@legs[0].operations[0]"

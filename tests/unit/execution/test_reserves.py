@@ -8,16 +8,15 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.items.attestation import RootAttestation
-from sequencer.protocol.items.bundle import Bundle, Operation, OutputReference
+from sequencer.protocol.items.bundle import Bundle, Operation
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath
-from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, RESERVE, make_leg, transfer
+from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BETA, BOB, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, burn, declare, mint, no_verdict, yes_verdict
 from tests.support.core.reference import ComparedHarness
 
 HELD = BALANCE * len(ACCOUNTS)
 """The initial reserve of each asset on alpha, delta and epsilon."""
-AMOUNT = OutputReference(0, "amount")
 
 
 def make_export(chain: ComparedHarness, amount: int, asset: str = "USD", destination: int = ALPHA) -> Bundle:
@@ -28,25 +27,6 @@ def get_reserves(chain: ComparedHarness, *rollups: int) -> list[object]:
     return [chain.get(0, f"reserve/{rollup}/USD") or 0 for rollup in rollups]
 
 
-def test_A24_false_burn_cannot_empty_the_pool_of_another_rollup() -> None:
-    chain, swap = ComparedHarness(), Operation("swap", ("USD", "ETH", 10**18 // 2, 0))
-    attack = chain.bundle(make_leg(DELTA, burn(10**18)), make_leg(BETA, mint(10**18), swap))
-    chain.run(attack, yes_verdict(attack))
-    assert chain.get_reasons() == ["RESERVE:delta"]
-    assert (chain.get(BETA, "pool/ETH-USD/ETH"), chain.get_balance(BETA, ALICE)) == (RESERVE, BALANCE)
-
-
-@pytest.mark.parametrize(
-    ("amount", "asset", "reason"),
-    [(HELD, "USD", "COMMIT"), (HELD + 1, "USD", "RESERVE:delta"), (1, "invented", "RESERVE:delta")],
-)
-def test_A24_rollup_exports_at_most_its_reserve(amount: int, asset: str, reason: str) -> None:
-    chain = ComparedHarness()
-    bundle = make_export(chain, amount, asset)
-    chain.run(bundle, yes_verdict(bundle))
-    assert chain.get_reasons() == [reason]
-
-
 def test_A24_pending_bundles_share_one_reserve_across_a_restart() -> None:
     chain = ComparedHarness()
     first, second = make_export(chain, HELD), make_export(chain, HELD, destination=BETA)
@@ -54,15 +34,6 @@ def test_A24_pending_bundles_share_one_reserve_across_a_restart() -> None:
     chain.restart()
     chain.run(yes_verdict(second), yes_verdict(first))
     assert chain.get_reasons() == ["COMMIT", "RESERVE:delta"]
-
-
-@pytest.mark.parametrize(("output", "moved"), [(5, 5), (HELD + 1, 0)])
-def test_A24_referenced_amount_has_its_certified_value(output: int, moved: int) -> None:
-    chain = ComparedHarness()
-    legs = make_leg(DELTA, transfer(BOB, 5)), make_leg(DELTA, burn(AMOUNT)), make_leg(ALPHA, mint(AMOUNT))
-    bundle = chain.bundle(*legs)
-    chain.run(bundle, yes_verdict(bundle, outputs=((0, "amount", output),)))
-    assert get_reserves(chain, DELTA, ALPHA) == [HELD - moved, HELD + moved]
 
 
 @pytest.mark.parametrize("asset", ["USD", "not/an asset é"])

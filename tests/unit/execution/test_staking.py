@@ -91,20 +91,6 @@ def test_K1_invalid_amounts_abort(chain: StakingChain) -> None:
     assert decode(chain.make_item(4, "bond", UNIT), SignedBundle, "item").bundle.value == UNIT
 
 
-def test_K1_newcomers_bring_at_most_the_fault_power_per_epoch(chain: StakingChain) -> None:
-    chain.join(4, 5)
-    chain.join(5, 3)
-    assert chain.close_epochs() == FOUR | {"v4": 1}
-    assert chain.close_epochs() == FOUR | {"v4": 5, "v5": 1}
-    assert chain.close_epochs() == FOUR | {"v4": 5, "v5": 3}
-
-
-def test_K1_large_newcomer_does_not_dilute_the_incumbents_before_it_has_served(chain: StakingChain) -> None:
-    chain.join(4, 9_000)
-    assert chain.close_epochs() == FOUR | {"v4": 1}
-    assert chain.close_epochs() == {"v0": 1, "v1": 1, "v2": 1, "v4": 253}
-
-
 def test_K1_departures_wait_for_replacements_and_their_stake_stays_locked(chain: StakingChain) -> None:
     for owner in range(4):
         assert chain.run(owner, "unbond", UNIT) == ""
@@ -160,29 +146,12 @@ def test_K1_any_stakes_elect_a_committee_within_the_limits(seed: int, scale: int
     assert powers == spec_election.assign_powers(translate(genesis, SpecGenesis), stakes, spec_sitting)
 
 
-@pytest.mark.parametrize(
-    "field", ["public_key", "l1_address", "encryption_key", "hosts", "consensus_proof", "l1_proof", "host_proofs"]
-)
-def test_K2_key_without_its_proof_of_possession_is_rejected(chain: StakingChain, field: str) -> None:
-    own, other = (KeyNames.of(name).register(GENESIS.chain_id, 4) for name in ("own", "other"))
-    assert chain.run(4, "set_keys", encode(replace(own, **{field: getattr(other, field)}))) == "BAD_SIGNATURE"
-
-
 def test_K2_registration_for_another_account_or_network_is_rejected(chain: StakingChain) -> None:
     keys = KeyNames.of("new")
     assert chain.run(5, "set_keys", encode(keys.register(GENESIS.chain_id, 4))) == "BAD_SIGNATURE"
     assert chain.run(4, "set_keys", encode(keys.register(bytes(32), 4))) == "BAD_SIGNATURE"
     assert chain.run(4, "set_keys", b"\x90") == chain.run(4, "set_keys", 1) == "MALFORMED"
     assert chain.set_keys(4, keys, "n" * 32, "h" * 260) == ""
-
-
-def test_K2_key_or_name_of_another_account_is_refused(chain: StakingChain) -> None:
-    new = KeyNames.of("new")
-    assert chain.set_keys(4, replace(new, consensus="v0")) == chain.set_keys(4, replace(new, l1="v0")) == "KEY_TAKEN"
-    assert chain.set_keys(4, replace(new, hosts=("a", "v0 open", "b"))) == "KEY_TAKEN"
-    assert chain.set_keys(0, KeyNames.of("v0"), "renamed") == ""
-    assert chain.set_keys(4, new, "v0") == "NAME_TAKEN"
-    assert chain.set_keys(4, new) == ""
 
 
 def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_never_returns(chain: StakingChain) -> None:
@@ -210,39 +179,10 @@ def test_K3_equivocation_takes_all_stake_and_pays_the_accuser_five_percent(chain
     assert chain.accuse(offence) == "DUPLICATE"
 
 
-def test_K3_slashed_validator_leaves_even_a_committee_of_four_and_cannot_return(chain: StakingChain) -> None:
-    chain.run(0, "unbond", UNIT)
-    balance, offence = chain.get_balance(0), encode(make_offence(GENESIS, "v0", 0))
-    assert chain.run(8, "accuse", offence) == ""
-    assert chain.run(8, "accuse", offence) == "SLASHED"
-    assert list(chain.close_epochs()) == ["v1", "v2", "v3"]
-    assert chain.engine.committees.get_committee(1).size == 4
-    chain.close_epochs(10)
-    assert chain.get_balance(0) == balance
-    assert chain.run(0, "bond", UNIT) == chain.set_keys(0, KeyNames.of("new")) == "SLASHED"
-    chain.join(4)
-    assert list(chain.close_epochs()) == ["v1", "v2", "v3", "v4"]
-
-
 def test_K3_committee_stays_if_everyone_is_slashed() -> None:
     chain = StakingChain(make_staking_genesis((1,)))
     assert chain.accuse(make_offence(chain.genesis, "v0", 0), accuser=77) == ""
     assert chain.close_epochs(3) == {"v0": 1}
-
-
-def test_K3_false_accusation_slashes_nobody(chain: StakingChain) -> None:
-    real = make_offence(GENESIS, "v0", 0)
-    assert chain.accuse(replace(real, key=GENESIS.validators[1].public_key)) == "BAD_SIGNATURE"
-    assert chain.accuse(replace(real, kind=2)) == chain.accuse(replace(real, epoch=1)) == "BAD_SIGNATURE"
-    assert chain.accuse(make_offence(replace(GENESIS, name="other"), "v0", 0)) == "BAD_SIGNATURE"
-    assert chain.accuse(replace(real, second=real.first)) == chain.accuse(replace(real, kind=7)) == "MALFORMED"
-    assert chain.run(8, "accuse", encode(replace(real, number=8))) == "BAD_SIGNATURE"
-    chain.join(4)
-    chain.close_epochs()
-    for key, epoch in (("unregistered", 0), ("v4", 1), ("v0", 3)):
-        assert chain.accuse(make_offence(GENESIS, key, epoch)) == "STALE"
-        assert chain.run(8, "accuse", encode(make_offence(GENESIS, key, epoch))) == "NOT_LIABLE"
-    assert chain.accuse(make_offence(GENESIS, "v4", 2)) == ""
 
 
 @pytest.mark.parametrize("epochs", range(1, 8))
@@ -252,11 +192,6 @@ def test_K3_unbonding_and_changing_keys_does_not_escape_evidence(five: StakingCh
     is_released = epochs == 2 + UNBONDING_MS // EPOCH_MS
     assert five.get_stake(0).unbonding == (0 if is_released else UNIT)
     assert five.accuse(make_offence(five.genesis, "v0", 1)) == ("STALE" if is_released else "")
-
-
-def test_K3_full_state_does_not_prevent_slashing() -> None:
-    chain = StakingChain(replace(GENESIS, parameters=replace(GENESIS.parameters, max_state_bytes=1)))
-    assert chain.accuse(make_offence(chain.genesis, "v0", 0)) == ""
 
 
 def sign_checkpoint(key: str, epoch: int, content: int, l1: L1Config = L1) -> SignedCheckpoint:

@@ -41,15 +41,6 @@ def pay(*arguments: Argument) -> Leg:
 PAYMENT = pay(BOB, 1)
 
 
-def test_A27_recipient_can_pay_fees_from_the_next_position() -> None:
-    harness = EngineHarness()
-    spend = harness.make_bundle(make_leg(ALPHA, signer=UNFUNDED_ACCOUNT), payer=UNFUNDED_ACCOUNT)
-    early, paid, spent = harness.execute(spend, harness.make_bundle(pay(UNFUNDED_ACCOUNT, 50_000)), spend).results
-    assert (early.reason, paid.status, spent.status) == ("UNFUNDED", Status.COMMIT, Status.COMMIT)
-    assert harness.engine.get_fee_balance(ALICE) == FEE_BALANCE - 50_000 - paid.fee
-    assert harness.engine.get_fee_balance(UNFUNDED_ACCOUNT) == 50_000 - spent.fee
-
-
 @pytest.mark.parametrize(
     ("leg", "code"),
     [

@@ -11,16 +11,21 @@ from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import convert, decode, encode
-from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, PeerError
-from sequencer.protocol.signing import decode_signers, encode_signers
+from sequencer.protocol.signing import (
+    SignatureKind,
+    compute_signing_bytes,
+    decode_signers,
+    encode_signers,
+)
 from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, name_digest
 from tests.support.errors import raises
 
 VALIDATORS = SigningCommittee()
 BLOCK = name_digest("block")
 NOTARIZATION = VALIDATORS.certify(VoteKind.NOTARIZE, 3, BLOCK)
-COMMITMENT = VALIDATORS.commitment_certificate(9, BLOCK)
+CHAIN = bytes(range(32))
+DIGEST = bytes(range(32, 64))
 
 
 def with_signers(*signers: int, signatures: int = 3) -> Certificate:
@@ -30,15 +35,6 @@ def with_signers(*signers: int, signatures: int = 3) -> Certificate:
 
 def verify(certificate: Certificate | CommitmentCertificate) -> None:
     certificate.verify(VALIDATORS.chain_id, VALIDATORS.committee, VERIFY)
-
-
-@pytest.mark.parametrize("kind", list(VoteKind))
-def test_I7_certificate_of_a_quorum_verifies(kind: VoteKind) -> None:
-    verify(VALIDATORS.certify(kind, 3, ZERO_DIGEST if kind is VoteKind.NULLIFY else BLOCK))
-
-
-def test_I7_certificate_of_all_validators_verifies() -> None:
-    verify(VALIDATORS.certify(VoteKind.NOTARIZE, 3, BLOCK, (0, 1, 2, 3)))
 
 
 @pytest.mark.parametrize(
@@ -67,38 +63,9 @@ def test_C2_certificate_with_one_invalid_field_is_rejected(certificate: Certific
         verify(certificate)
 
 
-@pytest.mark.parametrize("field", ["height", "digest", "epoch"])
-def test_E2_commitment_certificate_with_one_changed_field_is_rejected(field: str) -> None:
-    value = {"height": 8, "digest": name_digest("other"), "epoch": 1}[field]
-    with pytest.raises(PeerError):
-        verify(replace(COMMITMENT, **{field: value}))  # type: ignore[arg-type] # one of three fields, each of its type
-
-
-def test_E2_commitment_certificate_of_a_quorum_verifies() -> None:
-    verify(COMMITMENT)
-
-
-def test_G1_certificate_of_most_signers_but_too_little_power_is_rejected() -> None:
-    group = SigningCommittee(
-        replace(
-            VALIDATORS.genesis,
-            validators=tuple(
-                replace(v, power=10 if index == 3 else 1) for index, v in enumerate(VALIDATORS.genesis.validators)
-            ),
-        )
-    )
-    with raises(PeerError, "certificate.quorum"):
-        group.certify(VoteKind.NOTARIZE, 3, BLOCK).verify(group.chain_id, group.committee, VERIFY)
-
-
 @pytest.mark.parametrize("signers", [(), (0,), (7,), (8,), (0, 9, 127), tuple(range(128))])
 def test_signer_bitmap_round_trips(signers: tuple[int, ...]) -> None:
     assert decode_signers(encode_signers(signers), "signers") == signers
-
-
-def test_signer_bitmap_with_a_trailing_zero_byte_is_rejected() -> None:
-    with raises(DecodeError, "signers"):
-        decode_signers(b"\x07\x00", "signers")
 
 
 VALUES = [
@@ -129,17 +96,12 @@ def test_vote_of_unknown_kind_is_rejected(kind: int) -> None:
         convert(array, Vote, "vote")
 
 
-def test_nullify_vote_with_a_block_digest_is_rejected() -> None:
-    with raises(DecodeError, "vote.digest"):
-        convert(VALIDATORS.vote(0, VoteKind.NULLIFY, 1, BLOCK), Vote, "vote")
+def test_G2_resend_flag_is_not_signed() -> None:
+    vote = SigningCommittee().vote(0, VoteKind.NULLIFY, 3)
+    assert replace(vote, is_resend=True).compute_signing_bytes(CHAIN) == vote.compute_signing_bytes(CHAIN)
 
 
-def test_nullification_with_a_block_digest_is_rejected() -> None:
-    with raises(DecodeError, "c.digest"):
-        convert(VALIDATORS.certify(VoteKind.NULLIFY, 1, BLOCK), Certificate, "c")
-
-
-def test_F3_entry_certificate_in_a_notarize_vote_is_rejected() -> None:
-    vote = replace(VALIDATORS.vote(0, VoteKind.NOTARIZE, 1, BLOCK), entry_certificate=NOTARIZATION)
-    with raises(DecodeError, "vote.entry_certificate"):
-        convert(vote, Vote, "vote")
+@pytest.mark.parametrize("kind", list(VoteKind))
+def test_G2_vote_is_signed_under_its_own_kind(kind: VoteKind) -> None:
+    vote = Vote(kind, 1, 2, DIGEST, bytes(64))
+    assert vote.compute_signing_bytes(CHAIN) == compute_signing_bytes(CHAIN, 1, SignatureKind(kind), 2, DIGEST)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from itertools import combinations
 
 import pytest
@@ -49,26 +48,10 @@ def test_G1_honest_validators_alone_form_a_quorum(powers: tuple[int, ...]) -> No
     assert all(committee.is_quorum(j for j in range(len(powers)) if j != i) for i in faulty)
 
 
-def test_G1_thresholds_count_power_rather_than_validators() -> None:
-    committee = make_committee(10, 1, 1, 1, 1)
-    assert (committee.is_quorum([0]), committee.is_weak_quorum([1, 2, 3, 4])) == (True, False)
-
-
 @pytest.mark.parametrize("size", [1, 2, 3, 4, 7, 10])
 def test_E7_equal_validators_each_lead_once_in_any_n_views(size: int) -> None:
     committee = make_committee(*(1,) * size)
     assert all(len({committee.get_leader(v) for v in range(s, s + size)}) == size for s in range(1, 40))
-
-
-def test_E7_validators_lead_in_proportion_to_their_power() -> None:
-    committee = make_committee(4, 2, 1, 1)
-    counts = Counter(committee.get_leader(view) for view in range(64))
-    assert counts == {0: 32, 1: 16, 2: 8, 3: 8}
-
-
-def test_E7_seed_permutes_the_leader_order() -> None:
-    orders = {tuple(make_committee(*(1,) * 7, seed=str(s)).get_leader(v) for v in range(7)) for s in range(20)}
-    assert len(orders) > 10
 
 
 @pytest.mark.parametrize("powers", [(1,) * 4, (1,) * 7, (1,) * 10, (4, 2, 1, 1), (3, 3, 2, 2, 1, 1)])

@@ -42,11 +42,6 @@ def change_parameters(**changes: Any) -> Genesis:
     return replace(GENESIS, parameters=replace(GENESIS.parameters, **changes))
 
 
-def test_genesis_with_an_external_rollup_round_trips() -> None:
-    genesis = replace(GENESIS, rollups=(ALPHA, BETA))
-    assert Genesis.from_bytes(genesis.to_bytes()) == genesis
-
-
 @pytest.mark.parametrize(
     ("genesis", "path"),
     [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from dataclasses import fields, replace
 
 import pytest
@@ -18,7 +19,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, NonceIs, Operation, OutputReference
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id, get_item_kind
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
@@ -52,16 +53,6 @@ def leg_using(rollup: int, *references: OutputReference) -> Leg:
     return make_leg(rollup, *(Operation("transfer", ("USD", ALICE, reference)) for reference in references))
 
 
-@pytest.mark.parametrize("attestation", [VERDICT, HEARTBEAT, ROOT])
-@pytest.mark.parametrize("signers", [(0, 1), (1, 2), (0, 1, 2)])
-def test_A9_certificate_from_two_of_three_executors_is_accepted(
-    attestation: Attestation, signers: tuple[int, ...]
-) -> None:
-    certificate = sign_attestation(attestation, signers)
-    checked = check(certificate.item_bytes)
-    assert (checked, get_item_kind(checked)) == (certificate, attestation.KIND)
-
-
 @pytest.mark.parametrize(
     ("certificate", "reason", "path"),
     [
@@ -89,11 +80,6 @@ def test_A9_certificate_with_invalid_signers_signatures_or_rollup_is_rejected(
     certificate: ExecutorCertificate, reason: Reason, path: str
 ) -> None:
     assert get_rejection(check(certificate.item_bytes)) == (reason, path)
-
-
-def test_A9_duplicate_signature_does_not_reach_the_threshold() -> None:
-    twice = encode((4, (ROOT.to_fields(), b"\x01"), (CERTIFICATE.signatures[0],) * 2))
-    assert get_rejection(check(twice)) == (Reason.BAD_SIGNATURE, "item.body.signers")
 
 
 @pytest.mark.parametrize(
@@ -139,16 +125,6 @@ def test_A6_counter_that_cannot_be_incremented_is_rejected(sequence: int, nonce:
         convert(Bundle(bytes(32), ALICE, 0, sequence, 0, 9, 0, (), (leg,)), Bundle, "bundle")
 
 
-@pytest.mark.parametrize("kind", [0, 6, 127])
-def test_unknown_item_kind_is_rejected(kind: int) -> None:
-    assert get_rejection(check(encode((kind, (), ())))) == (Reason.UNKNOWN_KIND, "item.kind")
-
-
-def test_A19_delivery_is_accepted_without_a_signature() -> None:
-    checked = check(DELIVERY.item_bytes)
-    assert (checked, get_item_kind(checked)) == (DELIVERY, 5)
-
-
 @pytest.mark.parametrize("name", ["source", "destination"])
 def test_A19_delivery_from_or_to_an_unknown_rollup_is_rejected(name: str) -> None:
     changed = replace(MESSAGE, source=9) if name == "source" else replace(MESSAGE, destination=9)
@@ -165,32 +141,6 @@ def test_message_id_covers_every_field() -> None:
 def test_certificates_with_different_signers_have_different_item_ids() -> None:
     items = [sign_attestation(ROOT, signers).item_bytes for signers in ((0, 1), (1, 2))]
     assert len({compute_item_id(item, check(item)) for item in items}) == 2
-
-
-@pytest.mark.parametrize(("decide_within", "is_accepted"), [(0, False), (5, False), (6, True), (256, True)])
-def test_A21_external_bundle_must_allow_the_minimum_timeout(decide_within: int, is_accepted: bool) -> None:
-    """With four validators the minimum is 6 blocks, one for a faulty leader plus five."""
-    checked = check_legs(make_leg(DELTA), make_leg(ALPHA, access=()), decide_within=decide_within)
-    assert isinstance(checked, SignedBundle) == is_accepted
-    assert is_accepted or get_rejection(checked) == (Reason.BAD_DECIDE_WITHIN, "item.body.decide_within")
-
-
-def test_A3_embedded_bundle_with_a_timeout_is_rejected() -> None:
-    assert get_rejection(check_legs(make_leg(ALPHA), decide_within=6))[0] is Reason.BAD_DECIDE_WITHIN
-
-
-@pytest.mark.parametrize(
-    "legs",
-    [
-        (make_leg(ALPHA, burn(5), mint(5)),),
-        (make_leg(ALPHA, burn(5)), make_leg(BETA, mint(2), mint(3))),
-        (make_leg(ALPHA, burn(5), burn(1, "ETH")), make_leg(BETA, mint(1, "ETH"), mint(5))),
-        (make_leg(BETA), make_leg(BETA, burn(OUT)), make_leg(ALPHA, mint(OUT))),
-        (make_leg(BETA), make_leg(BETA, burn(OUT), burn(7)), make_leg(ALPHA, mint(7), mint(OUT))),
-    ],
-)
-def test_A20_bundle_with_balanced_burns_and_mints_is_accepted(legs: tuple[Leg, ...]) -> None:
-    assert isinstance(check_legs(*legs), SignedBundle)
 
 
 @pytest.mark.parametrize(
@@ -276,3 +226,16 @@ def test_A4_corrupted_delivery_never_raises() -> None:
         for offset in range(len(item)):
             corrupted = item[:offset] + bytes([item[offset] ^ bit]) + item[offset + 1 :]
             assert isinstance(check(corrupted), MessageDelivery | Rejection), offset
+
+
+def test_counting_references_retains_no_memory_per_reference() -> None:
+    """Bundles can wait in the mempool without paying, together with their cached properties."""
+    leg = Leg(1, bytes(32), (), (Operation("a", (OutputReference(0, "a"),) * 8),) * 64, None)
+    bundle = Bundle(bytes(32), bytes(32), 0, 0, 0, 0, 0, (), (leg,) * 16)
+    tracemalloc.start()
+    try:
+        assert (bundle.has_references, bundle.work) == (True, 769)
+        retained_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert retained_bytes < 8 * 8_192

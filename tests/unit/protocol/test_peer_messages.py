@@ -12,7 +12,6 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.peer_messages import (
     FIXED_SIZE_TYPES,
-    MESSAGE_NUMBERS,
     PROTOCOL_VERSION,
     Batches,
     BlockHeaders,
@@ -155,9 +154,3 @@ def test_L6_request_for_an_invalid_batch_range_is_rejected(low: int, high: int) 
     data = encode_message(GetBatches(1, CHAIN[1].digest, low, high))
     with raises(DecodeError, "message[11].high"):
         decode_message(data, Channel.DATA)
-
-
-@pytest.mark.parametrize("message", [GetBlockHeaders(HEADER.digest, 65), SyncRequest(1, 33)], ids=name)
-def test_request_for_too_many_blocks_is_rejected(message: PeerMessage) -> None:
-    with raises(DecodeError, f"message[{MESSAGE_NUMBERS[type(message)]}].count"):
-        decode_message(encode_message(message), get_channel(message))

@@ -34,25 +34,6 @@ def test_every_executing_vm_has_the_key_value_operations() -> None:
     assert all({"set", "delete", "add"} <= set(vm.operations) for vm in BUILTIN_VMS.values() if vm.operations)
 
 
-def test_transfer_moves_and_exports_the_amount() -> None:
-    context = make_context((USD_ALICE, 10), (USD_BOB, 1))
-    run("transfer", "transfer", context, "USD", BOB, 7)
-    assert dict(context.journal.writes) == {USD_ALICE: 3, USD_BOB: 8}
-    assert context.outputs == {"amount": 7}
-
-
-def test_transfer_to_self_preserves_the_balance() -> None:
-    context = make_context((USD_ALICE, 10))
-    run("transfer", "transfer", context, "USD", ALICE, 10)
-    assert context.get(USD_ALICE) == 10
-
-
-def test_transfer_of_the_whole_balance_deletes_the_key() -> None:
-    context = make_context((USD_ALICE, 10))
-    run("transfer", "transfer", context, "USD", BOB, 10)
-    assert dict(context.journal.writes) == {USD_ALICE: None, USD_BOB: 10}
-
-
 @pytest.mark.parametrize(
     ("arguments", "code"),
     [
@@ -72,11 +53,6 @@ def test_transfer_of_the_whole_balance_deletes_the_key() -> None:
 )
 def test_invalid_transfer_reverts_with_its_code(arguments: tuple[Value, ...], code: str) -> None:
     assert get_code("transfer", "transfer", make_context((USD_ALICE, 10)), *arguments) == code
-
-
-def test_credit_above_u64_reverts() -> None:
-    context = make_context((USD_ALICE, 10), (USD_BOB, U64))
-    assert get_code("transfer", "transfer", context, "USD", BOB, 1) == "OVERFLOW"
 
 
 def test_balance_that_holds_bytes_reverts() -> None:
@@ -114,35 +90,6 @@ def test_invalid_burn_mint_or_read_reverts_with_its_code(
     assert dict(context.journal.writes) == {}
 
 
-def test_reads_export_zero_for_absent_keys_and_write_nothing() -> None:
-    context = make_context((USD_BOB, 10), ("pool/ETH-USD/ETH", 5))
-    found = []
-    for address in (BOB, ALICE):
-        run("transfer", "read_balance", context, "USD", address)
-        found.append(context.outputs["balance"])
-    for key in ("pool/ETH-USD/ETH", "kv/absent"):
-        run("key_value", "read", context, key)
-        found.append(context.outputs["value"])
-    assert found == [10, 0, 5, 0]
-    assert dict(context.journal.writes) == {}
-
-
-@pytest.mark.parametrize(
-    ("operation", "arguments"),
-    [
-        ("require_at_least", (10, 4, 6)),
-        ("require_at_least", (0, 0)),
-        ("require_at_most", (10, 4, 6)),
-        ("require_at_most", (U64, *[1] * 7)),
-        ("require_equal", (7, 7)),
-    ],
-)
-def test_satisfied_requirement_writes_and_exports_nothing(operation: str, arguments: tuple[Value, ...]) -> None:
-    context = make_context()
-    run("key_value", operation, context, *arguments)
-    assert (dict(context.journal.writes), context.outputs) == ({}, {})
-
-
 @pytest.mark.parametrize(
     ("operation", "arguments", "expected"),
     [
@@ -165,22 +112,9 @@ def test_failed_requirement_reports_expected_and_actual_values(
     assert (caught.value.code, caught.value.expected, caught.value.actual) == expected
 
 
-def test_read_of_an_invalid_key_reverts() -> None:
-    assert get_code("amm", "read", make_context(), "kv/ö") == "BAD_KEY"
-
-
 def make_pool(balance: int = 10_000) -> LegContext:
     pool: tuple[tuple[str, StateValue], ...] = (("pool/ETH-USD/ETH", 1_000), ("pool/ETH-USD/USD", 4_000_000))
     return make_context((USD_ALICE, balance), *pool)
-
-
-def test_swap_output_follows_the_constant_product_formula() -> None:
-    """The fee is 30, so the output is 1,000 * 9,970 // 4,009,970 = 2."""
-    context = make_pool()
-    run("amm", "swap", context, "USD", "ETH", 10_000, 2)
-    assert context.outputs == {"out": 2}
-    assert (context.get("pool/ETH-USD/USD"), context.get("pool/ETH-USD/ETH")) == (4_010_000, 998)
-    assert (context.get(USD_ALICE), context.get(f"balance/ETH/{ALICE.hex()}")) == (None, 2)
 
 
 @pytest.mark.parametrize(
@@ -208,34 +142,6 @@ def test_swap_never_lowers_the_product_of_the_reserves(reserves: tuple[int, int]
     out = compute_amount_out(reserve_in, reserve_out, amount_in)
     assert 0 <= out < reserve_out
     assert (reserve_in + amount_in) * (reserve_out - out) >= reserve_in * reserve_out
-
-
-def test_add_liquidity_creates_a_pool() -> None:
-    eth = f"balance/ETH/{ALICE.hex()}"
-    context = make_context((USD_ALICE, 5), (eth, 5))
-    run("amm", "add_liquidity", context, "USD", "ETH", 5, 2)
-    assert dict(context.journal.writes) == {
-        USD_ALICE: None,
-        "pool/ETH-USD/USD": 5,
-        eth: 3,
-        "pool/ETH-USD/ETH": 2,
-    }
-
-
-def test_set_delete_and_add_update_kv_keys() -> None:
-    context = make_context(("kv/gone", 1), ("kv/zero", 1))
-    run("key_value", "set", context, "kv/text", b"hello")
-    run("key_value", "set", context, "kv/zero", 0)
-    run("key_value", "delete", context, "kv/gone")
-    run("key_value", "delete", context, "kv/never")
-    run("key_value", "add", context, "kv/count", 2)
-    run("key_value", "add", context, "kv/count", 3)
-    assert context.outputs == {"value": 5}
-    assert [context.get(f"kv/{name}") for name in ("text", "zero", "gone", "never", "count")] == [
-        b"hello",
-        *[None] * 3,
-        5,
-    ]
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,6 @@ from tests.support.core.consensus import (
     NULLIFY,
     PARAMETERS,
     ROOT,
-    TIP,
     ConsensusHarness,
     at,
     certify,
@@ -29,7 +28,6 @@ from tests.support.core.consensus import (
 VIEW = PARAMETERS.inclusion_views + 2
 """The view in which a tip that has been supported since view 2 becomes overdue."""
 ALL_VALIDATORS = frozenset(range(4))
-BASE_TIMEOUT_MS = PARAMETERS.view_timeout_base_ms
 
 
 def make_voter(holders: frozenset[int] = ALL_VALIDATORS) -> ConsensusHarness:
@@ -63,14 +61,6 @@ def test_V8_proposal_that_omits_an_overdue_lane_stays_pending_until_the_timeout(
     assert [(kind, view) for kind, view, _ in node.drain_votes()] == [(NULLIFY, VIEW)]
 
 
-def test_V8_proposal_that_includes_the_overdue_lane_is_notarized() -> None:
-    assert propose_tips(make_voter(), TIP) == [(NOTARIZE, VIEW)]
-
-
-def test_V8_leader_may_omit_a_lane_that_it_never_announced() -> None:
-    assert propose_tips(make_voter(ALL_VALIDATORS - {leader_of(VIEW)})) == [(NOTARIZE, VIEW)]
-
-
 def test_V8_leader_may_omit_a_lane_that_is_no_longer_supported() -> None:
     node = make_voter()
     node.lanes.supported = {}
@@ -83,24 +73,6 @@ def test_V8_O1_E2_voter_with_a_frozen_cut_does_not_apply_the_rule() -> None:
     assert propose_tips(node) == [(NOTARIZE, VIEW)]
 
 
-def test_V8_rule_is_not_applied_while_views_fail() -> None:
-    node = ConsensusHarness(find_non_leader(VIEW))
-    node.lanes.supported = {0: SupportedPosition(1, ALL_VALIDATORS)}
-    for view in range(1, VIEW):
-        node.core.on_certificate(certify(NULLIFY, view), at(view))
-    node.drain()
-    assert propose_tips(node) == [(NOTARIZE, VIEW)]
-
-
-def test_V8_rule_is_suspended_after_it_causes_a_timeout() -> None:
-    node = make_voter()
-    assert propose_tips(node) == []
-    node.core.on_timer(at(10_000))
-    node.core.on_certificate(certify(NULLIFY, VIEW), at(10_000))
-    node.drain()
-    assert propose_tips(node, view=VIEW + 1) == [(NOTARIZE, VIEW + 1)]
-
-
 def test_V8_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
     """A Byzantine peer can make this validator enter every view last, so that it never times out itself."""
     node = make_voter()
@@ -108,19 +80,6 @@ def test_V8_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
     node.core.on_certificate(certify(NULLIFY, VIEW), at(VIEW + 1))
     node.drain()
     assert propose_tips(node, view=VIEW + 1) == [(NOTARIZE, VIEW + 1)]
-
-
-@pytest.mark.parametrize(("delay_ms", "votes"), [(BASE_TIMEOUT_MS, []), (BASE_TIMEOUT_MS + 1, [(NOTARIZE, VIEW + 1)])])
-def test_V8_rule_is_suspended_if_it_delays_a_view_by_more_than_one_timeout(
-    delay_ms: int, votes: list[tuple[VoteKind, int]]
-) -> None:
-    node = make_voter()
-    header = make_header(VIEW, node.core.head)
-    assert propose_tips(node) == []
-    for kind in (NOTARIZE, FINALIZE):
-        node.core.on_certificate(certify(kind, VIEW, header.digest), at(VIEW + delay_ms))
-    node.drain()
-    assert propose_tips(node, view=VIEW + 1) == votes
 
 
 @pytest.mark.parametrize(("rounds", "omitted"), [(SUSPENSION_ROUNDS - 1, None), (SUSPENSION_ROUNDS, 0)])

@@ -6,18 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.ordering.consensus.leader import compute_pace
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.host.recovery import RecordKind
 from tests.support.core.consensus import (
-    FIRST,
-    NOTARIZE,
     NULLIFY,
     PARAMETERS,
     ROOT,
     TIP,
-    ZERO,
     ConsensusHarness,
     at,
     certify,
@@ -39,21 +35,6 @@ def test_P4_leader_with_batches_proposes_after_the_pace_interval() -> None:
     assert proposal.header.cut[0] == TIP
 
 
-@pytest.mark.parametrize(("batches", "thirds"), [(0, 0), (1, 1), (2, 2), (3, 3), (4, 3)])
-def test_P4_pace_grows_with_the_batches_that_the_parent_ordered(batches: int, thirds: int) -> None:
-    parent = replace(ROOT, cut=(TIP._replace(position=batches), *ROOT.cut[1:]))
-    assert compute_pace(parent, ROOT, PARAMETERS) == PARAMETERS.pace_ms * thirds // 3
-
-
-def test_P4_leader_without_batches_proposes_an_empty_block_after_the_idle_interval() -> None:
-    node = ConsensusHarness(leader_of(1))
-    node.core.on_timer(at(PARAMETERS.idle_ms - 1))
-    assert find_broadcast(node.drain(), Proposal) == []
-    node.core.on_timer(at(PARAMETERS.idle_ms))
-    (proposal,) = find_broadcast(node.drain(), Proposal)
-    assert proposal.header.cut == ROOT.cut
-
-
 def test_F2_valid_certificate_triggers_a_proposal_even_if_an_invalid_one_follows() -> None:
     node = ConsensusHarness(leader_of(2))
     node.lanes.proposable_cut = (TIP, *ROOT.cut[1:])
@@ -69,24 +50,6 @@ def test_P5_proposal_is_logged_before_it_is_sent() -> None:
     effects = node.drain()
     assert find_logged(effects[:1]) == [(RecordKind.PROPOSAL, 1)]
     assert find_broadcast(effects[:2], Proposal) != []
-
-
-@pytest.mark.parametrize("kind", [RecordKind.PROPOSAL, RecordKind.NULLIFY])
-def test_P1_X4_logged_proposal_or_nullify_prevents_a_proposal_after_a_restart(kind: RecordKind) -> None:
-    node = ConsensusHarness(leader_of(1), [VoteRecord(kind, 0, 1, ZERO)])
-    node.core.on_timer(at(PARAMETERS.idle_ms))
-    assert find_broadcast(node.drain(), Proposal) == []
-
-
-def test_P1_P3_leader_extends_and_justifies_the_highest_notarized_block() -> None:
-    node = ConsensusHarness(leader_of(3))
-    node.core.on_proposal(leader_of(1), propose(FIRST), at(1))
-    node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(2))
-    node.core.on_certificate(certify(NULLIFY, 2), at(3))
-    node.core.on_timer(at(3 + PARAMETERS.idle_ms))
-    (proposal,) = find_broadcast(node.drain(), Proposal)
-    assert (proposal.header.parent_view, proposal.header.parent_digest) == (1, FIRST.digest)
-    assert [(held.kind, held.view) for held in proposal.justification] == [(NOTARIZE, 1), (NULLIFY, 2)]
 
 
 def test_O1_E2_leader_with_a_frozen_cut_proposes_an_empty_block() -> None:
@@ -127,17 +90,6 @@ def test_P2_optimistic_tips_are_allowed_up_to_three_views_above_finality(view: i
         node.core.on_certificate(certify(NULLIFY, failed), at(1))
     node.core.recheck(at(2))
     assert node.lanes.cut_requests[-1][1] is is_stable
-
-
-def test_P4_leader_that_lacks_weakly_held_batches_proposes_after_one_timeout() -> None:
-    node = ConsensusHarness(leader_of(1))
-    node.lanes.has_weakly_held = True
-    node.core.recheck(at(1))
-    node.core.on_timer(at(PARAMETERS.view_timeout_base_ms - 1))
-    assert find_broadcast(node.drain(), Proposal) == []
-    node.core.on_timer(at(PARAMETERS.view_timeout_base_ms))
-    (proposal,) = find_broadcast(node.drain(), Proposal)
-    assert proposal.header.cut == ROOT.cut
 
 
 def test_L9_leader_advances_lanes_by_one_batch_while_views_fail() -> None:

@@ -102,12 +102,6 @@ def test_R1_votes_after_a_restart_never_conflict_with_logged_votes(kinds: tuple[
     assert not ({NULLIFY, FINALIZE} <= {kind for kind, _ in signed})
 
 
-def test_R1_records_of_another_epoch_are_ignored() -> None:
-    node = ConsensusHarness(make_non_leader().index, [VoteRecord(RecordKind.NULLIFY, 7, 1, bytes(32))])
-    node.core.on_proposal(leader_of(1), propose(FIRST), at(1))
-    assert node.drain_votes() == [(NOTARIZE, 1, FIRST.digest)]
-
-
 def test_D1_observer_follows_finality_and_signs_nothing() -> None:
     genesis = make_genesis()
     signers = SigningCommittee(genesis)

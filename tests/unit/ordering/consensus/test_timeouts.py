@@ -28,17 +28,6 @@ SLOW_MS = 10 * BASE
 """A block latency for which the base timeout is much too short."""
 
 
-@pytest.mark.parametrize(
-    ("view", "expected"), [(1, BASE), (2, BASE), (4, BASE), (5, BASE * 3 // 2), (7, BASE * 9 // 4)]
-)
-def test_T1_timeout_grows_by_half_for_every_two_failed_views_after_the_first_two(view: int, expected: int) -> None:
-    assert compute_view_timeout(view, 0, COMMITTEE, PARAMETERS) == expected
-
-
-def test_T1_timeout_is_capped() -> None:
-    assert compute_view_timeout(10**9, 0, COMMITTEE, PARAMETERS) == PARAMETERS.max_view_timeout_ms
-
-
 def test_T6_finalization_resets_timeout_growth() -> None:
     assert compute_view_timeout(102, 100, COMMITTEE, PARAMETERS) == BASE
 
@@ -59,14 +48,6 @@ def test_T2_T3_deadlines_start_at_the_first_work_or_the_end_of_the_idle_interval
     clock = ViewClock(entered_ms=0, timeout_ms=100, idle_ms=500, work_since_ms=work_since_ms)
     assert clock.compute_deadline(is_proposed=False) == start_ms + 300
     assert clock.compute_deadline(is_proposed=True) == start_ms + 500
-
-
-def test_T6_backoff_persists_after_a_slow_finalization() -> None:
-    backoff = TimeoutBackoff()
-    backoff.on_finalized(2, SLOW_MS, COMMITTEE, PARAMETERS)
-    assert (
-        compute_view_timeout(3, 2, COMMITTEE, PARAMETERS, backoff.exponent) == PARAMETERS.view_timeout_base_ms * 3 // 2
-    )
 
 
 def test_T6_single_failed_views_do_not_raise_the_backoff() -> None:

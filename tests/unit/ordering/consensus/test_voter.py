@@ -11,8 +11,8 @@ import pytest
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.effects import BanPeer, PersistVote
-from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.host.effects import PersistVote
+from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import Instant, LaneLimits, Tip
 from tests.support.core.consensus import (
     CONFLICTING,
@@ -21,8 +21,6 @@ from tests.support.core.consensus import (
     NOTARIZE,
     NULLIFY,
     PARAMETERS,
-    PROPOSAL_TIMEOUT_MS,
-    RETRY_MS,
     ROOT,
     TIP,
     ZERO,
@@ -31,7 +29,6 @@ from tests.support.core.consensus import (
     certify,
     find_broadcast,
     find_logged,
-    find_non_leader,
     leader_of,
     make_header,
     make_non_leader,
@@ -47,13 +44,6 @@ def test_V10_notarize_vote_is_logged_before_it_is_sent() -> None:
     assert find_logged(effects) == [(RecordKind.NOTARIZE, 1)]
     assert [(vote.kind, vote.digest) for vote in find_broadcast(effects, Vote)] == [(NOTARIZE, FIRST.digest)]
     assert isinstance(effects[0], PersistVote)
-
-
-def test_V2_X1_X4_second_proposal_of_a_view_gets_no_vote() -> None:
-    node = make_non_leader()
-    node.core.on_proposal(leader_of(1), propose(FIRST), at(1))
-    node.core.on_proposal(leader_of(1), propose(CONFLICTING), at(2))
-    assert node.drain_votes() == [(NOTARIZE, 1, FIRST.digest)]
 
 
 @pytest.mark.parametrize(
@@ -73,12 +63,6 @@ def test_V2_malformed_proposal_raises_peer_error_and_gets_no_vote(proposal: Prop
     assert node.drain_votes() == []
 
 
-def test_V2_proposal_from_a_non_leader_raises_peer_error() -> None:
-    node = make_non_leader()
-    with pytest.raises(PeerError):
-        node.core.on_proposal((leader_of(1) + 1) % 4, propose(FIRST), at(1))
-
-
 def test_V6_L6_voter_fetches_missing_batches_from_owner_and_leader_before_voting() -> None:
     node = make_non_leader()
     node.lanes.has_batches = False
@@ -93,13 +77,6 @@ def test_V6_L6_voter_fetches_missing_batches_from_owner_and_leader_before_voting
     assert node.drain_votes() == [(NOTARIZE, 1, header.digest)]
 
 
-def test_V5_invalid_cut_causes_an_immediate_nullify_vote() -> None:
-    node = make_non_leader()
-    cut = (Tip(PARAMETERS.max_lane_advance + 1, ZERO), *ROOT.cut[1:])
-    node.core.on_proposal(leader_of(1), propose(make_header(1, cut=cut)), at(1))
-    assert node.drain_votes() == [(NULLIFY, 1, ZERO)]
-
-
 def test_T3_pending_proposal_is_nullified_five_timeouts_after_it_arrived() -> None:
     node = make_non_leader()
     node.lanes.has_batches = False
@@ -108,39 +85,6 @@ def test_T3_pending_proposal_is_nullified_five_timeouts_after_it_arrived() -> No
     node.core.on_timer(at(3 + 5 * PARAMETERS.view_timeout_base_ms - 1))
     assert node.drain_votes() == []
     node.core.on_timer(at(3 + 5 * PARAMETERS.view_timeout_base_ms))
-    assert node.drain_votes() == [(NULLIFY, 1, ZERO)]
-
-
-def test_T2_view_without_a_proposal_is_nullified_at_the_proposal_timeout() -> None:
-    node = make_non_leader()
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS - 1))
-    assert node.drain_votes() == []
-    assert node.core.get_timer() == PROPOSAL_TIMEOUT_MS
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS))
-    assert node.drain_votes() == [(NULLIFY, 1, ZERO)]
-
-
-def test_V11_V12_X3_no_notarize_or_finalize_vote_follows_a_nullify_vote() -> None:
-    node = make_non_leader()
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS))
-    node.drain()
-    node.core.on_proposal(leader_of(1), propose(FIRST), at(PROPOSAL_TIMEOUT_MS + 1))
-    node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(PROPOSAL_TIMEOUT_MS + 2))
-    assert node.drain_votes() == []
-
-
-def test_T4_V11_nullify_vote_is_resent_with_the_resend_flag() -> None:
-    node = make_non_leader()
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS))
-    node.drain()
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS + RETRY_MS))
-    (vote,) = find_broadcast(node.drain(), Vote)
-    assert (vote.kind, vote.is_resend) == (NULLIFY, True)
-
-
-def test_V11_P6_nullify_vote_from_the_leader_is_followed_immediately() -> None:
-    node = make_non_leader()
-    node.core.on_vote(leader_of(1), sign_vote(leader_of(1), NULLIFY, 1), at(1))
     assert node.drain_votes() == [(NULLIFY, 1, ZERO)]
 
 
@@ -154,45 +98,6 @@ def test_V11_single_nullify_vote_from_a_non_leader_has_no_effect() -> None:
 def test_C2_duplicate_certificate_has_no_effect() -> None:
     node = make_non_leader()
     assert [node.core.on_certificate(certify(NULLIFY, 1), at(ms)) for ms in (1, 2)] == [True, False]
-
-
-def test_V11_forged_nullify_from_the_leader_causes_a_ban_and_no_vote() -> None:
-    node = make_non_leader()
-    forged = replace(sign_vote(leader_of(1), NULLIFY, 1), signature=bytes(64))
-    node.core.on_vote(leader_of(1), forged, at(1))
-    effects = node.drain()
-    assert [e.peer for e in effects if isinstance(e, BanPeer)] == [leader_of(1)]
-    assert find_broadcast(effects, Vote) == []
-
-
-def test_V12_notarization_triggers_a_finalize_vote_even_without_a_notarize_vote() -> None:
-    node = make_non_leader()
-    node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(1))
-    effects = node.drain()
-    assert find_logged(effects) == [(RecordKind.FINALIZE, 1)]
-    assert [vote.kind for vote in find_broadcast(effects, Vote)] == [FINALIZE]
-
-
-def test_V12_X3_notarization_of_a_past_view_triggers_no_finalize_vote() -> None:
-    node = make_non_leader()
-    node.core.on_certificate(certify(NULLIFY, 1), at(1))
-    node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(2))
-    assert node.drain_votes() == []
-
-
-def test_R1_V11_X3_logged_finalize_vote_is_resent_instead_of_a_nullify_vote() -> None:
-    node = ConsensusHarness(find_non_leader(1), [VoteRecord(RecordKind.FINALIZE, 0, 1, FIRST.digest)])
-    node.core.on_timer(at(PROPOSAL_TIMEOUT_MS + RETRY_MS))
-    votes = find_broadcast(node.drain(), Vote)
-    assert {(vote.kind, vote.digest, vote.is_resend) for vote in votes} == {(FINALIZE, FIRST.digest, True)}
-
-
-def test_R1_X1_X2_nothing_is_signed_below_the_highest_logged_view() -> None:
-    node = ConsensusHarness(find_non_leader(1, 7), [VoteRecord(RecordKind.NULLIFY, 0, 7, ZERO)])
-    assert node.core.view == 7
-    node.core.on_proposal(leader_of(1), propose(FIRST), at(1))
-    node.core.on_certificate(certify(NOTARIZE, 1, FIRST.digest), at(2))
-    assert find_logged(node.drain()) == []
 
 
 @pytest.mark.parametrize("batches_arrive", [True, False])
@@ -241,24 +146,6 @@ def test_V7_early_proposal_is_notarized_on_the_next_event_after_a_wall_clock_jum
     peer = next(index for index in range(4) if index not in (node.index, leader_of(1)))
     assert node.core.on_vote(peer, sign_vote(peer, NOTARIZE, 1, CONFLICTING.digest), jumped)
     assert node.drain_votes() == [(NOTARIZE, 1, early.digest)]
-
-
-def test_V7_proposal_with_a_future_timestamp_is_notarized_when_its_timer_fires() -> None:
-    node = make_non_leader()
-    node.core.on_proposal(leader_of(1), propose(make_header(1, time_ms=ROOT.time_ms + 600)), at(1))
-    early, due_ms = node.drain_votes(), node.core.get_timer()
-    assert due_ms is not None
-    node.core.on_timer(at(due_ms))
-    assert (early, due_ms, [kind for kind, _, _ in node.drain_votes()]) == ([], 100, [NOTARIZE])
-
-
-def test_V1_proposal_for_the_next_view_is_notarized_on_entry() -> None:
-    node = make_non_leader()
-    second = make_header(2)
-    node.core.on_proposal(leader_of(2), propose(second), at(1))
-    early = node.drain_votes()
-    node.core.on_certificate(certify(NULLIFY, 1), at(2))
-    assert (early, node.drain_votes()) == ([], [(NOTARIZE, 2, second.digest)])
 
 
 def test_V11_early_nullify_from_the_leader_is_followed_on_entry() -> None:

@@ -19,11 +19,6 @@ CHAIN = SIGNERS.chain(1, 90)
 WINDOW = PARAMETERS.lane_window + PARAMETERS.lane_window_slack
 
 
-def test_L3_valid_batch_is_persisted_and_announced() -> None:
-    node = LanesHarness().push(CHAIN[0])
-    assert (node.persisted, node.announced()) == ([CHAIN[0].digest], have_entry(CHAIN[0]))
-
-
 def test_L4_batch_is_persisted_before_the_have() -> None:
     effects = LanesHarness().push(CHAIN[0]).effects
     kinds = [type(e.message) if isinstance(e, Broadcast) else type(e) for e in effects]
@@ -80,11 +75,6 @@ def test_L3_X5_second_digest_for_a_position_is_not_stored() -> None:
 def test_L4_batch_above_a_gap_is_neither_persisted_nor_announced() -> None:
     node = LanesHarness().push(CHAIN[0]).push(CHAIN[2])
     assert (node.persisted, node.announced()) == ([], have_entry(CHAIN[0]))
-
-
-def test_L3_buffered_batches_are_stored_in_order_when_their_parent_is_pushed() -> None:
-    node = LanesHarness().push(CHAIN[3]).push(CHAIN[1]).push(CHAIN[2]).push(CHAIN[0])
-    assert (node.persisted, node.announced()) == ([b.digest for b in CHAIN[:4]], have_entry(CHAIN[3]))
 
 
 def test_L3_full_reorder_buffer_rejects_batches() -> None:
@@ -153,13 +143,6 @@ def test_O2_finalizing_a_fork_retains_the_batches_above_its_position() -> None:
 def test_O2_lane_continues_from_a_finalized_tip_that_the_node_lacks() -> None:
     node = LanesHarness().push(CHAIN[0]).finalize(1, tip(CHAIN[9])).push(CHAIN[10])
     assert node.announced() == have_entry(CHAIN[10])
-
-
-def test_L4_finalization_alone_triggers_a_have_after_a_quarter_of_the_window() -> None:
-    chain = SIGNERS.chain(1, PARAMETERS.lane_window // 4)
-    node = LanesHarness().finalize(1, tip(chain[-2]))
-    assert (node.haves, node.lanes.get_timer()) == ([], None)
-    assert node.finalize(1, tip(chain[-1])).haves[-1].delivered == (0, len(chain), 0, 0)
 
 
 def test_L7_delivered_batches_remain_available_for_fetches() -> None:

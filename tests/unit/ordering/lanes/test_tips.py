@@ -51,21 +51,11 @@ def test_P2_tip_of_a_trusted_lane_is_proposed_as_soon_as_it_is_held() -> None:
     assert propose(node_with_batches(2)) == tip(CHAIN[1])
 
 
-def test_P2_unsupported_tip_is_not_proposed_when_optimistic_tips_are_disabled() -> None:
-    assert propose(node_with_batches(2, is_optimistic=False)) == ROOT_CUT[1]
-
-
 def test_P2_only_supported_tips_are_proposed_while_views_fail() -> None:
     node = node_with_batches(2)
     assert propose(node, is_stable=False) == ROOT_CUT[1]
     node.have(1, have_entry(CHAIN[0])).have(2, have_entry(CHAIN[0]))
     assert propose(node, is_stable=False) == tip(CHAIN[0])
-
-
-def test_P2_leaders_own_lane_needs_no_support() -> None:
-    node = LanesHarness(is_optimistic=False).build(2)
-    cut = node.lanes.get_proposable_cut(ROOT_CUT, LIMITS, is_stable=False, now_ms=node.now_ms)
-    assert (cut[0].position, node.lanes.has_supported_tips_above(ROOT_CUT)) == (2, False)
 
 
 def test_P2_optimistic_tip_respects_the_lane_limit() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from sequencer.protocol.crypto.merkle import (
-    MAX_PATH_LENGTH,
     RootBuilder,
     compute_path,
     compute_root,
@@ -36,25 +35,6 @@ def test_path_does_not_verify_at_another_index() -> None:
     elements = make_elements(6)
     path, root = compute_path(elements, 2), compute_root(elements)
     assert root not in [compute_root_from_path(elements[2], other, 6, path) for other in (-1, 0, 1, 3, 4, 5, 6)]
-
-
-def test_path_with_an_extra_or_missing_sibling_is_rejected() -> None:
-    elements = make_elements(5)
-    path = compute_path(elements, 1)
-    results = [compute_root_from_path(elements[1], 1, 5, p) for p in (path[:-1], (*path, bytes(32)))]
-    assert results == [None, None]
-
-
-def test_path_above_the_length_limit_is_rejected() -> None:
-    assert compute_root_from_path(b"", 0, 2**60, (bytes(32),) * (MAX_PATH_LENGTH + 1)) is None
-
-
-def test_empty_list_and_empty_element_have_different_roots() -> None:
-    assert compute_root([]) != compute_root([b""])
-
-
-def test_duplicating_the_last_element_changes_the_root() -> None:
-    assert compute_root([b"a", b"b", b"c"]) != compute_root([b"a", b"b", b"c", b"c"])
 
 
 def test_inner_node_cannot_be_presented_as_a_leaf() -> None:

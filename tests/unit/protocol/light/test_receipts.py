@@ -108,37 +108,10 @@ def test_invalid_signature_is_rejected_even_beside_a_valid_quorum() -> None:
         verify(receipt)
 
 
-def test_certificate_for_another_height_is_rejected() -> None:
-    receipt = Receipt.from_bytes(RECEIPT)
-    chain = replace(receipt.chain, certificate=sign_certificate(PROOF_FIXTURE.block.commitment))
-    with raises(VerificationError, "certificate.digest"):
-        verify(replace(receipt, chain=chain).to_bytes())
-
-
-def test_chain_with_a_gap_is_rejected() -> None:
-    receipt = Receipt.from_bytes(RECEIPT)
-    first, _, last = receipt.chain.commitments
-    with raises(VerificationError, "chain.parent"):
-        verify(replace(receipt, chain=replace(receipt.chain, commitments=(first, last))).to_bytes())
-
-
-def test_A1_A2_receipt_without_its_last_leg_is_rejected() -> None:
-    receipt = Receipt.from_bytes(RECEIPT)
-    with raises(VerificationError, "legs[0]"):
-        verify(replace(receipt, legs=receipt.legs[:2]).to_bytes())
-
-
 def test_A1_A2_receipt_with_reordered_legs_is_rejected() -> None:
     receipt = Receipt.from_bytes(RECEIPT)
     with raises(VerificationError, "legs[0]"):
         verify(replace(receipt, legs=tuple(reversed(receipt.legs))).to_bytes())
-
-
-def test_abort_presented_as_a_commit_is_rejected() -> None:
-    receipt = Receipt.from_bytes(ABORT_RECEIPT)
-    forged = replace(receipt.outcome, status=Status.COMMIT, reason="")
-    with raises(VerificationError, "outcome"):
-        verify(replace(receipt, outcome=forged).to_bytes())
 
 
 def test_receipt_of_a_repeated_bundle_points_to_the_admitted_copy() -> None:

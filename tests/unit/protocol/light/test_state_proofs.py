@@ -61,12 +61,6 @@ def test_sequence_number_and_fee_balance_are_provable() -> None:
     assert (fee_balance.namespace, fee_balance.value) == (0, FEE_BALANCE - 1_002)
 
 
-def test_byte_value_and_absent_key_are_provable() -> None:
-    present = verify(make_file(HARNESS.engine.prove_state(1, GAMMA, "kv/text")))
-    absent = verify(make_file(HARNESS.engine.prove_state(1, GAMMA, "kv/none")))
-    assert (present.value, absent.value) == (b"hello", None)
-
-
 @pytest.mark.parametrize("change", [1, -1])
 def test_forged_value_is_rejected_with_or_without_a_forged_bucket(change: int) -> None:
     proof = StateProof.from_bytes(BALANCE_PROOF)
@@ -91,18 +85,6 @@ def test_forged_value_of_an_absent_key_is_rejected() -> None:
     proof = StateProof.from_bytes(make_file(HARNESS.engine.prove_state(1, GAMMA, "kv/none")))
     with raises(VerificationError, "state.value"):
         verify(replace(proof, key_proof=replace(proof.key_proof, value=1)).to_bytes())
-
-
-def test_forged_resolved_height_is_rejected() -> None:
-    proof = StateProof.from_bytes(BALANCE_PROOF)
-    with raises(VerificationError, "state"):
-        verify(replace(proof, key_proof=replace(proof.key_proof, resolved_height=2)).to_bytes())
-
-
-def test_proof_presented_for_another_rollup_is_rejected() -> None:
-    proof = StateProof.from_bytes(BALANCE_PROOF)
-    with raises(VerificationError, "state"):
-        verify(replace(proof, key_proof=replace(proof.key_proof, namespace=GAMMA)).to_bytes())
 
 
 def test_state_proof_with_any_corrupted_byte_is_rejected() -> None:

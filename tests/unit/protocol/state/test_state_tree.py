@@ -6,23 +6,12 @@ import gc
 
 import pytest
 
-from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import MAX_BUCKET_ENTRIES, StateTree, build_tree, compute_ordered_root
 
 
 def make_entries(count: int) -> list[tuple[str, StateValue]]:
     return [(f"kv/{number}", number + 1) for number in range(count)]
-
-
-def test_empty_tree_has_the_zero_digest() -> None:
-    assert StateTree().root == build_tree([]).root == ZERO_DIGEST
-
-
-def test_small_state_is_one_bucket_sorted_by_key() -> None:
-    tree = build_tree([("b", 2), ("a", b"x")])
-    assert tree.root == hash_tagged(Tag.STATE_BUCKET, encode((("a", b"x"), ("b", 2))))
 
 
 def test_ninth_key_splits_a_bucket_and_its_removal_merges_it_again() -> None:

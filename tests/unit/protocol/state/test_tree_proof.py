@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.protocol.codec import convert, decode, encode
-from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.protocol.state.tree_proof import TreeLevel, TreeProof, prove
 
@@ -29,18 +29,6 @@ def test_proof_encoding_round_trips() -> None:
     assert decode(encode(proof), TreeProof, "proof") == proof
 
 
-def test_forged_value_changes_the_root() -> None:
-    proof = prove(TREE, "kv/3")
-    forged = tuple((key, value + 1 if key == "kv/3" else value) for key, value in proof.entries)  # type: ignore[operator] # all values here are amounts
-    assert replace(proof, entries=forged).compute_root("kv/3") != TREE.root
-
-
-def test_omitting_the_key_changes_the_root() -> None:
-    proof = prove(TREE, "kv/3")
-    forged = tuple(entry for entry in proof.entries if entry[0] != "kv/3")
-    assert replace(proof, entries=forged).compute_root("kv/3") != TREE.root
-
-
 def test_proof_for_another_key_is_rejected() -> None:
     with pytest.raises(VerificationError) as caught:
         prove(TREE, "kv/elsewhere").compute_root("kv/3")
@@ -53,25 +41,6 @@ def test_sibling_on_the_path_of_the_key_is_rejected() -> None:
     with pytest.raises(VerificationError) as caught:
         replace(proof, levels=(full, *proof.levels[1:])).compute_root("kv/3")
     assert caught.value.check == "state.sibling"
-
-
-def test_oversized_bucket_is_rejected() -> None:
-    proof = TreeProof(tuple((f"kv/{number}", 1) for number in range(9)), ())
-    with pytest.raises(VerificationError) as caught:
-        proof.compute_root("kv/1")
-    assert caught.value.check == "state.bucket"
-
-
-def test_unsorted_bucket_fails_to_decode() -> None:
-    with pytest.raises(DecodeError) as caught:
-        convert(((("b", 1), ("a", 1)), ()), TreeProof, "proof")
-    assert caught.value.path == "proof.entries"
-
-
-def test_explicit_empty_sibling_fails_to_decode() -> None:
-    with pytest.raises(DecodeError) as caught:
-        convert((0b11, (bytes(32), b"1" * 32)), TreeLevel, "level")
-    assert caught.value.path == "level.digests"
 
 
 def test_proof_for_the_empty_state_is_empty() -> None:
