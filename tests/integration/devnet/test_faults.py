@@ -15,6 +15,7 @@ from sequencer.cli.main import main
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.ports import find_free_addresses
 
 MAX_SECONDS = 60
 LAG_BLOCKS = 6
@@ -175,3 +176,22 @@ def test_pytest_plugin_loads_nothing_else() -> None:
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p", "trio"))}
     assert loaded == {"sequencer", "sequencer.testing.devnet", "sequencer.testing.devnet.pytest_plugin"}
+
+
+@pytest.mark.slow
+def test_added_nodes_are_supervised_and_take_every_fault() -> None:
+    with Devnet(validators=1, rollups="alpha") as devnet:
+        devnet.add_full_node("late", find_free_addresses(1)[0].port)
+        devnet.add_validators("new")
+        devnet.wait_until_synced("late", ["val0"], 90)
+        devnet.delay("new", 5)
+        devnet.pause("new")
+        devnet.kill("late")
+        assert devnet.states == {"val0": "running", "late": "dead", "new": "paused"}
+        devnet.heal()
+        assert devnet.is_responding("late")
+        for name in ("late", "../home", "absent"):
+            with pytest.raises(DevnetError, match="node: "):
+                devnet.control("node_add", node=name)
+        pids = [devnet.get_pid(name) for name in ("late", "new")]
+    assert not any(map(psutil.pid_exists, pids))

@@ -20,7 +20,6 @@ from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, DecryptionError, SyncClient, operation, sign_bundle
 from sequencer.testing.devnet.api import Devnet, wait_until
-from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
 
 NEWCOMERS = ("new0", "new1", "new2", "new3")
@@ -145,11 +144,6 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
 
         devnet.add_full_node("late", find_free_addresses(1)[0].port, seeds=["new0"])
         devnet.wait_until_synced("late", NEWCOMERS, MAX_SECONDS)
-        devnet.pause("late")
-        assert devnet.states["late"] == "paused"
-        for name in ("late", "../home", "absent"):
-            with pytest.raises(DevnetError, match="node: "):
-                devnet.control("node_add", node=name)
 
         pauses = [pause for name in (*devnet.validators, *NEWCOMERS) for pause in read_pauses_ms(devnet, name, names)]
         print(f"{dict(load.counts)}, {last_epoch} epochs, pause: median {median(pauses)} ms, max {max(pauses)} ms")
