@@ -58,8 +58,8 @@ markdown_extensions:
 nav:
   - Home:
       - index.md
-      - quick-start.md
-      - Overview: overview.md
+      - Quick start: overview.md
+      - guarantees.md
   - Guides:
       - Applications:
           - guides/bundles.md
