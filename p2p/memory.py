@@ -39,7 +39,7 @@ from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, ChannelName, TopicName
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-MAX_GOSSIP_INBOX = 256
+MAX_QUEUED_GOSSIP = 256
 _MESH: tuple[ChannelName, ...] = ("votes", "data")
 _SOURCES: tuple[Source, ...] = ("votes", "data", "open", "items", "verdicts")
 
@@ -193,7 +193,7 @@ class MemoryNetwork:
 
     def on_gossip(self, event: GossipArrived) -> None:
         """Queue a gossip message. A full queue drops its oldest message."""
-        if len(self._gossip) >= MAX_GOSSIP_INBOX:
+        if len(self._gossip) >= MAX_QUEUED_GOSSIP:
             self._gossip.popleft()
             self.counters["gossip_dropped"] += 1
         self._gossip.append(event)

@@ -20,7 +20,7 @@ PARTIAL_MESSAGE_SECONDS: Final = 20.0
 MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
-"""The largest payload of a gossip message, which fits a transaction of 64 KiB and its envelope."""
+"""The largest payload of a gossip message, which fits a transaction of 64 KiB and its framing."""
 GOSSIP_PUBLISH_SECONDS: Final = 0.25
 """The minimum interval between a node's publications of transactions."""
 VERDICT_PUBLISH_SECONDS: Final = 0.05

@@ -1,7 +1,7 @@
 """The binary messages of the WebSocket routes `/submit` and `/blocks` (`specs/rpc.md`).
 
 An item is an encoded transaction. A commitment holds a block's Merkle roots, and a certificate is a quorum of validator
-signatures on one. A namespace is a rollup's part of a block, except that namespace 0 lists all items.
+signatures on one.
 """
 
 from __future__ import annotations

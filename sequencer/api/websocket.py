@@ -1,6 +1,6 @@
 """WebSocket messages over a byte stream, for the RPC server (trio) and the SDK (trio or asyncio).
 
-wsproto implements the protocol. This adapter has no background task and no queue, so a slow reader exerts TCP
+wsproto implements the protocol. This class has no background task and no queue, so a slow reader exerts TCP
 backpressure, and an async generator can own a connection.
 """
 

@@ -3,8 +3,6 @@
 `events.jsonl` is the operator's log. The optional `wire.jsonl` records signatures received from validators, so that an
 audit can compare them with those validators' vote logs. Each node has its own loggers, with no global configuration.
 Use only structlog's synchronous methods, because `ainfo` and its relatives require asyncio.
-
-A lane is one validator's hash chain of batches. The vote log is a validator's write-ahead log of signed messages.
 """
 
 from __future__ import annotations

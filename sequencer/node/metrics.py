@@ -59,7 +59,11 @@ class NodeCollector(Collector):
         for name, description, value in (
             ("store_syncs", "File syncs.", store.sync_count),
             ("store_waits", "Times the replica was paused by a write backlog.", self.driver.group_commit.waits),
-            ("inbox_waits", "Times an event waited for space in the replica's queue.", self.driver.inbox.waits),
+            (
+                "event_queue_waits",
+                "Times an event waited for space in the replica's queue.",
+                self.driver.event_queue.waits,
+            ),
         ):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
         yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)

@@ -9,7 +9,6 @@ All services share one nursery, so a disk failure or a violated invariant stops 
 calls `run_node` for the CLI, and tests call it directly with an in-memory network.
 
 The replica is the deterministic protocol core. The home is the directory with the node's keys, settings and data.
-Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations
@@ -261,7 +260,7 @@ async def _run_services(
     evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
-            await nursery.start(router.run, driver.inbox)
+            await nursery.start(router.run, driver.event_queue)
         with _listening_on("rpc.listen"):
             rpc_port = await nursery.start(
                 partial(
@@ -275,7 +274,7 @@ async def _run_services(
             )
         for task in (
             router.probe_peers,
-            partial(watch_key_sets, home, driver.inbox.put_nowait, log),
+            partial(watch_key_sets, home, driver.event_queue.put_nowait, log),
             gossip.run,
             verdicts.run,
             partial(followers.run, publisher),
@@ -286,7 +285,7 @@ async def _run_services(
         ):
             nursery.start_soon(task)
         if l1_reader is not None:
-            nursery.start_soon(l1_reader.run, config.l1.url, config.l1.poll_seconds, driver.inbox.put_nowait)
+            nursery.start_soon(l1_reader.run, config.l1.url, config.l1.poll_seconds, driver.event_queue.put_nowait)
         url = f"http://{replace(rpc.listen, port=rpc_port)}"
         addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)

@@ -1,9 +1,4 @@
-"""Fixed protocol limits, and the configurable parameters that all nodes share through the genesis.
-
-A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. A checkpoint is a
-height whose execution result the validators sign. A bundle is an atomic group of legs, each a transaction on one
-rollup.
-"""
+"""Fixed protocol limits, and the configurable parameters that all nodes share through the genesis."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded.
-
-A lane is one validator's hash chain of batches.
-"""
+"""Scalar types and small tuples that all packages share. The `Meta` bounds are enforced when a value is decoded."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""The byte strings that validators, executors and clients sign, and the signer sets of certificates.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A lane is one validator's hash
-chain of batches.
-"""
+"""The byte strings that validators, executors and clients sign, and the signer sets of certificates."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The identity and options that the node or the simulator passes to a replica.
-
-Executors are dedicated nodes that run an external rollup in place of the validators.
-"""
+"""The identity and options that the node or the simulator passes to a replica."""
 
 from __future__ import annotations
 

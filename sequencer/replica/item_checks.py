@@ -5,9 +5,6 @@ receives an `ItemsChecked` event. An item is not checked again while the mempool
 
 Batches are checked ahead of execution, but only one per lane at a time and only until the lane's results fill its share
 of the cache. The batches of the next block skip that queue, so a Byzantine lane cannot hold them up (O9).
-
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A lane is one validator's hash chain of
-batches.
 """
 
 from __future__ import annotations

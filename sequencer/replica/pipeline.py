@@ -3,9 +3,8 @@
 The step loop calls `ExecutionPipeline.advance`. A block starts once its batches have arrived and their items have been
 checked. Each call performs one bounded slice of work, so that the replica can vote while it executes a large block.
 
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A lane is one validator's hash chain of
-batches. An item's spam class records whether it took effect, so that lanes full of useless items can be throttled. A
-channel is one of a payer's nonce counters.
+An item's spam class records whether it took effect, so that lanes full of useless items can be throttled. A channel is
+one of a payer's nonce counters.
 """
 
 from __future__ import annotations

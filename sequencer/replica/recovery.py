@@ -2,8 +2,6 @@
 
 `Replay` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
 by accident, so it restarts as an observer, which follows the chain without signing.
-
-A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

@@ -8,10 +8,6 @@ the production node or the simulator, must:
 3. Wait until a `Persist...` effect is durable before sending any later message.
 4. Respond to each request effect with an event that carries the same request number.
 5. Deliver `TimerFired` no earlier than the time returned by `get_timer`.
-
-A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. HELLO is the first
-message on a connection. Executors are dedicated nodes that run an external rollup in place of the validators. An
-observer is a validator that lost its record of signed votes and no longer signs.
 """
 
 from __future__ import annotations
@@ -72,7 +68,7 @@ from sequencer.protocol.primitives import (
     ValidatorIndex,
     get_earliest,
 )
-from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.item_checks import BatchCheck, CompletedCheck, GossipCheck, RequeueCheck, SubmissionCheck
@@ -260,7 +256,7 @@ class Replica:
         return self._epoch.guard.observer_reason
 
     @property
-    def client(self) -> ClientSession | None:
+    def client(self) -> ExecutionSession | None:
         """The session with this executor's execution client, if it has one. Callers must not modify it."""
         return self._services.attestations.client
 
@@ -335,8 +331,8 @@ class Replica:
                     self._admit_gossiped(event, now)
             case events.ExecutorVotesReceived(votes):
                 self._services.attestations.on_votes(votes)
-            case events.ClientResponded():
-                self._services.attestations.on_client_response(event)
+            case events.ExecutionClientResponded():
+                self._services.attestations.on_execution_response(event)
             case events.L1EntriesFinalized(block):
                 self._services.inbox.on_entries(block)
             case events.L1FinalityViolated(reason):

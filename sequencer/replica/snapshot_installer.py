@@ -2,8 +2,6 @@
 
 The step loop calls `begin` when state sync finishes a download. `Replica` then defers all events until the store
 reports `SnapshotInstalled`, so the state from which it rebuilds its components is exactly the durable state.
-
-A commitment holds the Merkle roots that result from executing a block. HELLO is the first message on a connection.
 """
 
 from __future__ import annotations

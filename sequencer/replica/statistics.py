@@ -2,10 +2,6 @@
 
 The node publishes the status and counters through RPC and metrics. The simulator checks the table sizes against their
 limits (I11). The protocol depends on neither.
-
-A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
-A checkpoint is a height whose execution result the validators sign. An observer is a validator that lost its record of
-signed votes and no longer signs. Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

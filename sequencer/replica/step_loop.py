@@ -6,10 +6,6 @@ proposal.
 
 The order of effects matters. Lane effects precede consensus effects, because a batch must be durable before a vote that
 depends on it is sent. A block is likewise persisted before its commitment is signed.
-
-A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. A commitment holds
-the Merkle roots that result from executing a block. A node raises the alarm and stops signing when it detects a safety
-violation.
 """
 
 from __future__ import annotations

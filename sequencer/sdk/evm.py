@@ -37,7 +37,6 @@ from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.client_bundle import make_client_legs
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
 from sequencer.protocol.items.evm_bundle import (
     PLAINTEXT_MARKER_ADDRESS,
@@ -49,6 +48,7 @@ from sequencer.protocol.items.evm_bundle import (
 )
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import make_wrapper_legs
 from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
@@ -366,7 +366,7 @@ class EvmClient(AsyncResource):
             NotFinalError: The item is not final after `seconds`.
         """
         if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            return await self._wait_for_envelope(item, seconds)
+            return await self._wait_for_wrapper(item, seconds)
         return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
 
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
@@ -376,34 +376,34 @@ class EvmClient(AsyncResource):
         legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
 
-    async def _wait_for_envelope(self, item: SignedItem, seconds: float) -> Outcome:
+    async def _wait_for_wrapper(self, item: SignedItem, seconds: float) -> Outcome:
         report = None
         with anyio.move_on_after(seconds):
             while (report := await self._find_report(item)) is None or report.status == "pending":  # noqa: ASYNC110
                 await anyio.sleep(GATEWAY_POLL_SECONDS)
-            return await self._verify_envelope(item, report, seconds)
+            return await self._verify_wrapper(item, report, seconds)
         state = "no available executor knows it, so its gateway may have failed; submit it again"
         if report is not None:
-            state = f"an executor reports its envelope {to_hex(report.envelope_id)} as {report.status}"
+            state = f"an executor reports its wrapper {to_hex(report.envelope_id)} as {report.status}"
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
 
-    async def _verify_envelope(self, item: SignedItem, report: _BundleReport, seconds: float) -> Outcome:
-        """Verify the outcome of the envelope in which a gateway sent the item (A36)."""
+    async def _verify_wrapper(self, item: SignedItem, report: _BundleReport, seconds: float) -> Outcome:
+        """Verify the outcome of the wrapper in which a gateway sent the item (A36)."""
         if report.status in DROPPED_STATUSES:
             raise DroppedError(item.id, report.status, report.reason)
         receipt = await self.client.wait_for_final(report.envelope_id, seconds)
         rollups = tuple(self.get_rollup(each.chain_id or 0).id for each in item.transactions)
-        envelope_legs = make_client_legs(
+        wrapper_legs = make_wrapper_legs(
             EvmBundle(item.transactions, rollups, EvmTerms(item.valid_until)), report.payer
         )
-        _check_covers(receipt, [leg.digest for leg in envelope_legs])
+        _check_covers(receipt, [leg.digest for leg in wrapper_legs])
         legs = tuple(map(_LegReport.to_result, report.legs))
-        # The envelope of a plain transaction commits even if the transaction reverts.
+        # The wrapper of a plain transaction commits even if the transaction reverts.
         is_committed = receipt.status is Status.COMMIT and not any(leg.error for leg in legs)
         return Outcome(is_committed, receipt.reason, legs, item, receipt.height)
 
     async def _find_report(self, item: SignedItem) -> _BundleReport | None:
-        """Ask the executors about an item. A failed envelope counts only if none knows a pending or committed one."""
+        """Ask the executors about an item. A failed wrapper counts only if none knows a pending or committed one."""
         path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
         reports: list[_BundleReport] = []
         failures: list[ClientError] = []
@@ -576,7 +576,7 @@ class EvmClient(AsyncResource):
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""
         if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            raise LocalError("an external rollup proves envelopes; fetch the receipt of seq_getRawBundle's envelopeId")
+            raise LocalError("an external rollup proves wrappers; fetch the receipt of seq_getRawBundle's envelopeId")
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:
             raise NotFinalError(item.id, "has no proof yet; wait for its outcome first")

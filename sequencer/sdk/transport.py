@@ -128,7 +128,7 @@ class RpcCaller(AsyncResource):
         return from_json(await self.call(method.name, parameters), method.result)
 
 
-class _StreamAdapter:
+class _AnyioStream:
     """Gives an anyio stream the interface that `WebSocket` expects."""
 
     def __init__(self, stream: ByteStream) -> None:
@@ -150,7 +150,7 @@ class Connection(AsyncResource):
     def __init__(self, url: str, stream: ByteStream, max_message_bytes: int) -> None:
         self._url = url
         self._stream = stream
-        self._socket = WebSocket(_StreamAdapter(stream), WSConnection(ConnectionType.CLIENT), max_message_bytes)
+        self._socket = WebSocket(_AnyioStream(stream), WSConnection(ConnectionType.CLIENT), max_message_bytes)
 
     async def aclose(self) -> None:
         with anyio.CancelScope(shield=True):

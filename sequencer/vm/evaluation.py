@@ -14,7 +14,7 @@ from msgspec import Struct, field
 
 from sequencer.protocol.items.attestation import LegOutput, Verdict
 from sequencer.protocol.items.bundle import Bundle, Leg, OutputReference
-from sequencer.protocol.items.client_bundle import list_attested_outputs
+from sequencer.protocol.items.wrapper import list_attested_outputs
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 

@@ -7,6 +7,5 @@
 3. `outcome` applies the commit rule, and `decisions` records the result.
 4. An item that cannot be decided yet waits in the `pending_table` and returns to step 2 later.
 
-A bundle is an atomic group of legs, each a transaction on one rollup. An item is a log entry. Executors are dedicated
-nodes that run a rollup in place of the validators.
+An item is a log entry.
 """

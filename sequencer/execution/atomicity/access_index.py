@@ -5,8 +5,8 @@ every key. For each key, the index stores the last writer and the readers after 
 new item, which must wait for them. The pending table has one index per rollup and lists each item by its `Participant`
 on that rollup.
 
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). An access set lists the keys that an item
-may read or write. An item is unresolved until it and all its ancestors have committed or aborted.
+An access set lists the keys that an item may read or write. An item is unresolved until it and all its ancestors have
+committed or aborted.
 """
 
 from __future__ import annotations

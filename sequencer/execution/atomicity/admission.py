@@ -2,9 +2,6 @@
 
 The coordinator and dry runs share these checks. They are read-only, so a rejected item has no effect (A4). A dep is an
 earlier item that a bundle requires to commit.
-
-A bundle is an atomic group of legs, each a transaction on one rollup. A delivery credits a cross-rollup message to its
-recipient.
 """
 
 from __future__ import annotations

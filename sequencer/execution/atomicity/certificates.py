@@ -8,9 +8,7 @@ Validators do not execute external rollups. Instead, a majority of a rollup's ex
 
 The stateless checks have already verified the signatures.
 
-A bundle is an atomic group of legs, each a transaction on one rollup. Executors are the dedicated nodes that run an
-external rollup. A rollup is suspended, so that new bundles on it abort, after its executors miss a deadline. An outbox
-holds a rollup's undelivered messages.
+Executors are the dedicated nodes that run an external rollup.
 """
 
 from __future__ import annotations
@@ -22,9 +20,9 @@ from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.messaging.deliveries import record_outbox_root
 from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.client_bundle import list_attested_outputs
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.wrapper import list_attested_outputs
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.journal import Journal
 

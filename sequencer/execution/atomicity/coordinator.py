@@ -10,10 +10,6 @@ table. It is re-evaluated when a certificate or decision affects it, and aborts 
 
 For each block, `BlockRun` calls `begin`, then `apply` for each item, then `time_out_next` until no bundle is due. It
 drains the queue with `process_queue` after each call. No item can cause an exception (A4).
-
-An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3). A bundle is an atomic
-group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only dedicated executors
-run an external one. A delivery credits a cross-rollup message to its recipient.
 """
 
 from __future__ import annotations
@@ -398,7 +394,7 @@ class Coordinator:
     def _decide_delivery(self, item: PendingItem, message: CrossRollupMessage) -> None:
         growth = self.runner.deliver(message)
         embedded = sum(size for rollup, size in growth.items() if not self._config.is_external[rollup])
-        delivered_id = measure_entry(deliveries.make_inbox_key(message.id), item.context.height)
+        delivered_id = measure_entry(deliveries.make_delivered_key(message.id), item.context.height)
         self._system.add(system_state.STATE_BYTES_KEY, embedded + (0 if message.is_deposit else delivered_id))
         reserves.record_arrival(self._system, message)
         self._record_decision(item, COMMIT, 0, ())

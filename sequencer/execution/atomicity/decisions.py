@@ -3,9 +3,7 @@
 `BlockDecisions` collects the decisions of the current block, from which the engine computes outcome and receipt roots.
 `OutcomeWindow` retains the outcomes of recent blocks, so that a bundle can depend on an earlier one (A16).
 
-A bundle is an atomic group of legs, each a transaction on one rollup. A delivery credits a cross-rollup message to its
-recipient. Both are items of the log. A verdict is one rollup's YES or NO on a bundle. A commitment holds the Merkle
-roots that result from executing a block.
+Both are items of the log.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 A dry run treats the bundle as the only item of the next block and ignores the effects of pending items. The real
 outcome can differ, because other items may be ordered first (A5, A8).
 
-A bundle is an atomic group of legs, each a transaction on one rollup. Pending items are log entries that have not yet
-committed or aborted.
+Pending items are log entries that have not yet committed or aborted.
 """
 
 from __future__ import annotations

@@ -4,9 +4,7 @@ Each rollup that a bundle touches gives a verdict, YES or NO. A bundle can also 
 must commit. One NO or one failed dep aborts the bundle. It commits once all verdicts are YES and all deps have
 committed. The coordinator applies the outcomes computed here.
 
-A bundle is an atomic group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only
-dedicated executors run an external one. A participant is a bundle's state on one rollup. A rollup is suspended, so that
-new bundles on it abort, after its executors miss a deadline.
+A participant is a bundle's state on one rollup.
 """
 
 from __future__ import annotations

@@ -6,10 +6,6 @@ with its own. It is resolved once its item is decided and all its ancestors are 
 
 The executors of an external rollup vote before the ancestors are decided. Each verdict therefore carries an assumption,
 which is a hash of the ancestors' outcomes and the values received from other rollups.
-
-An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3). A bundle is an atomic
-group of legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle. Every node runs an
-embedded rollup, whereas only dedicated executors run an external one.
 """
 
 from __future__ import annotations

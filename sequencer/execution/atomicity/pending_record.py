@@ -4,9 +4,8 @@ An item is unresolved while it or any of its ancestors, the earlier items with c
 depend only on the log, so all nodes have the same ones, and they suffice to rebuild the pending table. An assumption is
 a hash of the ancestor outcomes and cross-rollup inputs that an executor's verdict relies on.
 
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A verdict is one rollup's YES or NO on a
-bundle. Every node runs an embedded rollup, whereas only dedicated executors run an external one. The assumption is
-final once those outcomes and inputs are known. `pending_root` is the Merkle root of the records after a block.
+The assumption is final once those outcomes and inputs are known. `pending_root` is the Merkle root of the records after
+a block.
 """
 
 from __future__ import annotations

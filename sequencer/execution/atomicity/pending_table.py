@@ -7,9 +7,7 @@ ancestors are decided. Items only wait for earlier items, so they cannot deadloc
 A new item passes through `make_*_item` and `check_capacity`, and then, if it has to wait, `defer`. That also
 shortens the deadlines of the bundles that block it, which bounds the wait (A25).
 
-An item's work estimates its execution cost from its size. A simple transfer has a work of 1 (A3). An item is a log
-entry, such as a bundle (an atomic cross-rollup transaction). An external rollup is run by dedicated nodes, its
-executors. A verdict is one rollup's YES or NO on a bundle. A participant is an item's state on one rollup.
+A participant is an item's state on one rollup.
 """
 
 from __future__ import annotations

@@ -4,7 +4,6 @@ Every node executes the embedded rollups, and an executor also executes its exte
 reverted unless it commits immediately. If it commits later, it runs again with the same result, because every item that
 could change its keys has waited for it (A7, A11).
 
-A bundle is an atomic group of legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle.
 Executors are dedicated nodes that certify their rollup's verdicts. A bundle's ancestors are the earlier items with
 conflicting keys, which it must wait for.
 """

@@ -10,9 +10,7 @@ These values are in the system state, namespace 0, which is committed and provab
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     certified/<rollup>               the height of an external rollup's latest certified roots
 
-A bundle is an atomic cross-rollup transaction. Its sequence number is a nonce from one of the payer's 16 counters,
-called channels. An external rollup is run by dedicated nodes, its executors. A rollup is suspended, so that new bundles
-on it abort, after its executors miss a deadline.
+Its sequence number is a nonce from one of the payer's 16 counters, called channels.
 """
 
 from __future__ import annotations

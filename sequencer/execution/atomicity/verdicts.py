@@ -4,9 +4,8 @@ A rollup's verdict is due once the earlier conflicting items on that rollup, the
 rollup is then run locally. For an external rollup, the ancestors' outcomes and the inputs from other rollups are hashed
 into the final assumption, and only the executor certificate with that assumption counts.
 
-A bundle is an atomic group of legs, each a transaction on one rollup. Its participants hold its state on each rollup.
-Every node runs an embedded rollup, whereas only dedicated executors run an external one. An item is resolved once it
-and all its ancestors have committed or aborted.
+Its participants hold its state on each rollup. An item is resolved once it and all its ancestors have committed or
+aborted.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 A block runs in bounded steps so that the node can handle consensus messages in between. Steps are measured in work
 units, where a simple transaction is one unit. The intermediate states are not visible to queries.
 
-A namespace is a rollup or the system state. An outbox holds a rollup's undelivered messages. Pending bundles wait for
-earlier bundles or for a certificate of a rollup's result.
+Pending bundles wait for earlier bundles or for a certificate of a rollup's result.
 """
 
 from __future__ import annotations

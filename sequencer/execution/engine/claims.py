@@ -14,7 +14,7 @@ from hashlib import sha256
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
-from sequencer.execution.messaging.deliveries import make_inbox_key
+from sequencer.execution.messaging.deliveries import make_delivered_key
 from sequencer.execution.messaging.reserves import RESERVE_PREFIX
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import U64_MAX, decode
@@ -158,7 +158,7 @@ class _Collector:
                 if isinstance(value, bytes):
                     message = decode(value, CrossRollupMessage, key)
                     # Once its delivery is admitted, a message has left the reserve and is in the pending table.
-                    if self._system.get(make_inbox_key(message.id)) is None:
+                    if self._system.get(make_delivered_key(message.id)) is None:
                         self.add_message(message)
                         unassigned[message.asset] -= message.amount
                 elif key.startswith(BALANCE_PREFIX):

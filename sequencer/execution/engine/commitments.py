@@ -6,10 +6,6 @@ A namespace is a rollup or the system (namespace 0). A commitment links to its p
     pending_root   the unresolved items, sorted by id
     outcome_root   the items decided at this height, sorted by id
     exec_root      each namespace's state, receipt and outbox roots; for an external rollup, the last certified ones
-
-A bundle is an atomic group of legs, each a transaction on one rollup. An item (log entry) is unresolved until it and
-the earlier items that it conflicts with have committed or aborted. An external rollup is run by dedicated nodes, its
-executors. An outbox holds a rollup's undelivered messages.
 """
 
 from __future__ import annotations

@@ -9,9 +9,6 @@ The replica executes each block in bounded steps:
 
 Queries always see the state after the last `finish`. Every node executes the embedded rollups. Only its executors
 execute an external rollup, and this choice never affects outcomes or commitments.
-
-A commitment holds the Merkle roots that result from executing a block. A namespace is a rollup or the system state. An
-item (log entry) is unresolved until it and the earlier items that it conflicts with have committed or aborted.
 """
 
 from __future__ import annotations

@@ -3,10 +3,6 @@
 Results reflect the last finished block, never a partly executed one. Queries that take a height work for recent
 heights. Rollup id 0 selects the system state. A query raises `LocalError` if the height is not retained or it needs the
 state of an external rollup that this node does not execute.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A bundle is an atomic group of
-legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle. A commitment holds the Merkle
-roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """A bounded cache of why recent bundles aborted or waited, for RPC receipts and traces.
 
 Explanations are local to the node. They are not hashed and do not survive a restart.
-
-An item (log entry) is unresolved until it and the earlier items that it conflicts with have committed or aborted.
 """
 
 from __future__ import annotations

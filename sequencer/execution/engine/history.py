@@ -1,10 +1,6 @@
 """The states of recent heights, which the engine retains for historical queries and state proofs.
 
-States are persistent trees, so consecutive versions share all unchanged nodes. A namespace is a rollup or the system
-state (namespace 0).
-
-An external rollup is run by dedicated nodes, its executors. An item (log entry) is unresolved until it and the earlier
-items that it conflicts with have committed or aborted.
+States are persistent trees, so consecutive versions share all unchanged nodes.
 """
 
 from __future__ import annotations

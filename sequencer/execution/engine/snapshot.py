@@ -5,9 +5,7 @@ system and the embedded rollups, and the unresolved items. `read_snapshot` check
 A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
 
 An executor's snapshot also contains the state of its external rollup. No commitment covers that state, so only the node
-that wrote it may use it. A commitment holds the Merkle roots that result from executing a block. A namespace is a
-rollup or the system state. Every node runs an embedded rollup, whereas only dedicated executors run an external one. An
-item (log entry) is unresolved until it and the earlier items that it conflicts with have committed or aborted.
+that wrote it may use it.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@ holds exactly the certified data, so decoding it is safe.
 
 The snapshot must not contain states of external rollups, because no commitment covers them.
 
-A commitment holds the Merkle roots that result from executing a block. It is certified once a quorum has signed it. An
-external rollup is run by dedicated nodes, its executors.
+It is certified once a quorum has signed it.
 """
 
 from __future__ import annotations

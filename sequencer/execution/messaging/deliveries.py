@@ -37,7 +37,7 @@ SystemReader: TypeAlias = Callable[[str], StateValue | None]
 """Reads one key of the system state."""
 
 
-def make_inbox_key(message_id: Digest) -> str:
+def make_delivered_key(message_id: Digest) -> str:
     """Return the key whose presence marks a message as delivered."""
     return f"inbox/{message_id.hex()}"
 
@@ -78,7 +78,7 @@ def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection |
     """Return a rejection if the message was already delivered, has an invalid proof or overdraws its source."""
     message = delivery.message
     # mutant: message_delivered_twice
-    if read(make_inbox_key(message.id)) is not None:
+    if read(make_delivered_key(message.id)) is not None:
         return Rejection(Reason.DELIVERED, "item.body.message", "was already delivered")
     root = get_outbox_root(read, message.source, delivery.height)
     if root is None:
@@ -100,7 +100,7 @@ def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection |
 
 def record_delivery(system: Journal, message: CrossRollupMessage, height: Height) -> None:
     """Mark the message as delivered, so that later copies are rejected, and debit its source's reserve."""
-    system.set(make_inbox_key(message.id), height)
+    system.set(make_delivered_key(message.id), height)
     _change_in_flight(system, message.source, -1)
     reserves.record_departure(system, message)
 

@@ -20,7 +20,7 @@ from sequencer.execution.messaging.deliveries import (
     get_in_flight,
     get_latest_root_height,
     get_outbox_root,
-    make_inbox_key,
+    make_delivered_key,
     record_outbox_root,
 )
 from sequencer.execution.messaging.reserves import make_reserve_key
@@ -171,7 +171,7 @@ class OutboxTracker:
         return int(self._read(make_reserve_key(source, asset)) or 0)
 
     def _needs_delivery(self, message_id: Digest) -> bool:
-        return self._read(make_inbox_key(message_id)) is None
+        return self._read(make_delivered_key(message_id)) is None
 
     def prove_message(self, source: RollupId, message_id: Digest) -> MessageDelivery | None:
         """Build a delivery against the latest recorded root, or return None if that is impossible or unnecessary."""

@@ -16,16 +16,16 @@ from sequencer.api.execution import READ_METHODS
 from sequencer.api.methods import Method
 from sequencer.api.results import BundleStatus
 from sequencer.node.executor.client_reader import ClientReader
-from sequencer.node.executor.envelope_index import EnvelopeIndex
 from sequencer.node.executor.gateway import Gateway
+from sequencer.node.executor.wrapper_index import WrapperIndex
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler, Handlers
 from sequencer.node.rpc.eth.objects import format_transaction
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import BASE_FEE
-from sequencer.protocol.items.client_bundle import check_client_transactions
 from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.wrapper import check_wrapped_transactions
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 
@@ -63,13 +63,13 @@ class ClientEndpoint:
     """Answers constants itself, and passes reads to the client and transactions to the gateway."""
 
     def __init__(
-        self, rollup: Rollup, backend: RpcBackend, reader: ClientReader, gateway: Gateway, envelopes: EnvelopeIndex
+        self, rollup: Rollup, backend: RpcBackend, reader: ClientReader, gateway: Gateway, wrappers: WrapperIndex
     ) -> None:
         self.rollup = rollup
         self._backend = backend
         self._reader = reader
         self._gateway = gateway
-        self._envelopes = envelopes
+        self._wrappers = wrappers
         self._constants: dict[str, object] = {
             "eth_accounts": [],
             "eth_chainId": hex(rollup.chain_id),
@@ -109,7 +109,7 @@ class ClientEndpoint:
         raise DecodeError("$", "must have one parameter")
 
     async def _send(self, raws: Sequence[bytes], valid_until: int) -> Digest:
-        bundle = check_client_transactions(raws, valid_until, self._backend.genesis.item_rules)
+        bundle = check_wrapped_transactions(raws, valid_until, self._backend.genesis.item_rules)
         if isinstance(bundle, Rejection):
             raise RpcError(ErrorCode.SERVER_ERROR, bundle.detail, {"reason": bundle.reason.value, "path": bundle.path})
         await self._gateway.submit(bundle)
@@ -117,25 +117,25 @@ class ClientEndpoint:
 
     async def _describe(self, bundle_hash: Digest) -> dict[str, object] | None:
         """Report the outcome of a bundle that was submitted here or decided. Only this rollup's legs have details."""
-        (record, outcome), indexed_height = self._envelopes.get(bundle_hash), self._envelopes.height
+        (record, outcome), indexed_height = self._wrappers.get(bundle_hash), self._wrappers.height
         if outcome is not Status.COMMIT:
             record = self._gateway.records.get(bundle_hash, record)
         if record is None:
             return None
         legs: list[dict[str, object]] = [{"chainId": hex(chain_id), "hash": each} for chain_id, each in record.legs]
-        report: dict[str, object] = {"legs": legs, "envelopeId": record.envelope_id, "payer": record.payer}
+        report: dict[str, object] = {"legs": legs, "envelopeId": record.wrapper_id, "payer": record.payer}
         pending = report | {"status": BundleStatus.PENDING.value, "reason": None, "height": None}
         if outcome is not Status.COMMIT and self._gateway.is_in_flight(bundle_hash):
             return pending
-        trace = await self._backend.get_bundle_trace(record.envelope_id)
+        trace = await self._backend.get_bundle_trace(record.wrapper_id)
         if trace.status is BundleStatus.ABORTED and (trace.decided_height or 0) > indexed_height:
-            return pending  # It may have aborted because another gateway's envelope has just committed.
+            return pending  # It may have aborted because another gateway's wrapper has just committed.
         status, reason = trace.status, trace.result and trace.result.reason
         errors = {failure.path.partition(".")[0]: failure.actual for failure in trace.failures}
         for index, (leg, (chain_id, transaction_hash)) in enumerate(zip(legs, record.legs, strict=True)):
             is_own = chain_id == self.rollup.chain_id
             if is_own and (receipt := await self._reader.read("eth_getTransactionReceipt", [transaction_hash])):
-                # Another payer's envelope may have committed the transactions while this gateway's aborted.
+                # Another payer's wrapper may have committed the transactions while this gateway's aborted.
                 status, reason = BundleStatus.COMMITTED, ""
                 leg |= {name: receipt[name] for name in ("blockNumber", "status", "gasUsed")}
                 leg |= {} if receipt["status"] == "0x1" else {"error": "execution reverted"}

@@ -13,9 +13,9 @@ from sequencer.node.executor.adapter.anvil import AnvilAdapter
 from sequencer.node.executor.adapter.process import find_anvil
 from sequencer.node.executor.client_endpoint import ClientEndpoint, make_referral_handlers
 from sequencer.node.executor.client_reader import ClientReader
-from sequencer.node.executor.envelope_index import EnvelopeIndex
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.gateway import Gateway
+from sequencer.node.executor.wrapper_index import WrapperIndex
 from sequencer.node.home.home import Home, make_gateway_signer
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import Handlers
@@ -52,10 +52,10 @@ async def run_client_services(
         driver.call_client = client.submit
         reader = ClientReader(rollup, replica, client)
         gateway = Gateway(rollup, signer, replica, backend, reader)
-        envelopes = EnvelopeIndex(rollup.id, replica, backend)
-        nursery.start_soon(envelopes.run)
-        nursery.start_soon(client.run, driver.inbox.put_nowait)
+        wrappers = WrapperIndex(rollup.id, replica, backend)
+        nursery.start_soon(wrappers.run)
+        nursery.start_soon(client.run, driver.event_queue.put_nowait)
         nursery.start_soon(gateway.run)
         log.info("gateway_started", payer="0x" + signer.public_key.hex())
-        yield handlers | {rollup.name: ClientEndpoint(rollup, backend, reader, gateway, envelopes).handlers}
+        yield handlers | {rollup.name: ClientEndpoint(rollup, backend, reader, gateway, wrappers).handlers}
         nursery.cancel_scope.cancel()

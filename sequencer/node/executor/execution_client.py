@@ -13,18 +13,18 @@ from sequencer.api import execution as api
 from sequencer.api.encoding import from_json
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
-from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     BlockResult,
     BuiltBlock,
-    ClientCall,
-    ClientError,
-    ClientResult,
     ExecuteBlock,
+    ExecutionCall,
+    ExecutionCallError,
+    ExecutionCallResult,
     FinalBlock,
     FinalizeBlock,
     InvalidTransaction,
-    OpenClient,
+    OpenExecutionClient,
 )
 from sequencer.sdk.transport import RpcCaller
 
@@ -36,7 +36,7 @@ MAX_MESSAGE_CHARACTERS = 512
 
 
 class ExecutionClient:
-    """Makes one call at a time, and turns every failure into a `ClientError`."""
+    """Makes one call at a time, and turns every failure into a `ExecutionCallError`."""
 
     def __init__(self, adapter: RpcCaller, genesis: dict[str, Any], log: FilteringBoundLogger) -> None:
         self.adapter = adapter
@@ -44,45 +44,47 @@ class ExecutionClient:
         """Increases before each `exec_open`. A read that spans a change may have seen a client without its state."""
         self._genesis = genesis
         self._log = log
-        self._sender, self._calls = trio.open_memory_channel[ClientCall](math.inf)  # The replica sends one at a time.
+        self._sender, self._calls = trio.open_memory_channel[ExecutionCall](
+            math.inf
+        )  # The replica sends one at a time.
 
-    def submit(self, call: ClientCall) -> None:
+    def submit(self, call: ExecutionCall) -> None:
         """Queue a call. Its result reaches the callback of `run`."""
         self._sender.send_nowait(call)
 
-    async def run(self, respond: Callable[[ClientResponded], None]) -> None:
+    async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Run until cancelled."""
         delay, reported = 0.0, ""
         while True:
-            call: ClientCall | None = None
+            call: ExecutionCall | None = None
             with trio.move_on_after(PROBE_SECONDS):
                 call = await self._calls.receive()
-            if isinstance(call, OpenClient):
+            if isinstance(call, OpenExecutionClient):
                 await trio.sleep(delay)
             result = await self._perform(call)
-            if isinstance(result, ClientError):
+            if isinstance(result, ExecutionCallError):
                 delay = min(max(2 * delay, MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)
                 if result.message != reported:
                     self._log.warning("execution_client_failed", reason=result.message)
                 reported = result.message
-            elif isinstance(call, OpenClient) and isinstance(result, FinalBlock):
+            elif isinstance(call, OpenExecutionClient) and isinstance(result, FinalBlock):
                 self._log.info("execution_client_opened", final_block=result.number)
             else:
                 delay, reported = 0.0, ""
             if result is not None:
-                respond(ClientResponded(call, result))
+                respond(ExecutionClientResponded(call, result))
 
-    async def _perform(self, call: ClientCall | None) -> ClientResult | None:
+    async def _perform(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
         with trio.move_on_after(CALL_TIMEOUT_SECONDS):
             try:
                 return await self._call(call)
             except SequencerError as error:
-                return ClientError(str(error)[:MAX_MESSAGE_CHARACTERS])
-        return ClientError(f"no response within {CALL_TIMEOUT_SECONDS} s")
+                return ExecutionCallError(str(error)[:MAX_MESSAGE_CHARACTERS])
+        return ExecutionCallError(f"no response within {CALL_TIMEOUT_SECONDS} s")
 
-    async def _call(self, call: ClientCall | None) -> ClientResult | None:
+    async def _call(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
         match call:
-            case OpenClient():
+            case OpenExecutionClient():
                 self.session += 1
                 block = from_json(await self.adapter.call(api.OPEN, [api.OpenParams(self._genesis)]), api.BlockId)
                 return FinalBlock(block.number, block.hash)

@@ -1,6 +1,6 @@
-"""Wrap users' Ethereum transactions in envelopes that this executor pays for, and limit each sender (A39).
+"""Wrap users' Ethereum transactions in wrappers that this executor pays for, and limit each sender (A39).
 
-An aborted envelope costs its senders nothing, since the client discards its block. The gateway therefore accepts only
+An aborted wrapper costs its senders nothing, since the client discards its block. The gateway therefore accepts only
 transactions that its own client could include, and it rations each sender's aborts.
 """
 
@@ -14,17 +14,17 @@ from p2p.rate_limit import RateLimiter
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.executor.client_reader import ClientReader
-from sequencer.node.executor.envelope_index import MAX_RECORDS, Record
+from sequencer.node.executor.wrapper_index import MAX_RECORDS, Record
 from sequencer.node.http.cpu_budget import without_cpu_waits
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.client_bundle import make_client_legs
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
+from sequencer.protocol.items.wrapper import make_wrapper_legs
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.replica import Replica
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS
@@ -33,17 +33,17 @@ MAX_IN_FLIGHT = 256
 """Each item has at most 64 KiB."""
 MAX_IN_FLIGHT_PER_SENDER = 64
 ABORT_BURST, ABORTS_PER_SECOND = 64, 0.5
-"""The token bucket of each sender, from which every envelope that does not commit takes one token."""
+"""The token bucket of each sender, from which every wrapper that does not commit takes one token."""
 MAX_SENDERS = 4_096
 MAX_ATTEMPTS = 3
-"""The envelopes spent on a plain transaction, whose sender expects it to outlast a timeout of the executors."""
+"""The wrappers spent on a plain transaction, whose sender expects it to outlast a timeout of the executors."""
 NONCE_GAP_SECONDS, NONCE_GAP_POLL_SECONDS = 2.0, 0.1
 """A transaction that overtook its predecessor waits this long for it."""
 
 
 @dataclass(slots=True)
 class Submission(Record):
-    """A bundle or plain transaction that this gateway has accepted, with its latest envelope."""
+    """A bundle or plain transaction that this gateway has accepted, with its latest wrapper."""
 
     attempts: int = 0
 
@@ -67,7 +67,7 @@ class Gateway:
         self._lock = trio.Lock()
 
     def is_in_flight(self, bundle_hash: Digest) -> bool:
-        """Return whether the bundle's envelope is undecided, or will be followed by another."""
+        """Return whether the bundle's wrapper is undecided, or will be followed by another."""
         entry = self._in_flight.get(bundle_hash)
         return entry is not None and (self._is_undecided(entry[1]) or self._needs_retry(*entry))
 
@@ -80,10 +80,10 @@ class Gateway:
 
     def _is_undecided(self, record: Submission) -> bool:
         replica = self._replica
-        return replica.is_pending(record.envelope_id) or replica.engine.get_pending(record.envelope_id) is not None
+        return replica.is_pending(record.wrapper_id) or replica.engine.get_pending(record.envelope_id) is not None
 
     def _has_committed(self, record: Submission) -> bool:
-        return self._replica.engine.get_decided_status(record.envelope_id) is Status.COMMIT
+        return self._replica.engine.get_decided_status(record.wrapper_id) is Status.COMMIT
 
     def _needs_retry(self, bundle: EvmBundle, record: Submission) -> bool:
         return bundle.is_plain and record.attempts < MAX_ATTEMPTS and not self._has_committed(record)
@@ -120,7 +120,7 @@ class Gateway:
                     await self._check_sender(bundle, leg)
                 legs = tuple((each.chain_id or 0, each.hash) for each in bundle.transactions)
                 record = Submission(legs, self.payer)
-                with trio.CancelScope(shield=True):  # Every envelope that is paid for must count against its senders.
+                with trio.CancelScope(shield=True):  # Every wrapper that is paid for must count against its senders.
                     await self._send(bundle, record)
                 self._in_flight[bundle.id] = bundle, record
                 self.records.pop(bundle.id, None)
@@ -162,7 +162,7 @@ class Gateway:
 
     async def _send(self, bundle: EvmBundle, record: Submission) -> None:
         genesis, height = self._backend.genesis, self._replica.engine.height
-        envelope = Bundle(
+        wrapper = Bundle(
             chain_id=genesis.chain_id,
             payer=self.payer,
             channel=0,
@@ -171,18 +171,18 @@ class Gateway:
             valid_until=height + DEFAULT_VALID_HEIGHTS,
             decide_within=max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within),
             deps=(),
-            legs=make_client_legs(bundle, self.payer),
+            legs=make_wrapper_legs(bundle, self.payer),
         )
         record.attempts += 1
-        item = SignedBundle(envelope, (self._signer.sign(envelope.signing_bytes),)).item_bytes
+        item = SignedBundle(wrapper, (self._signer.sign(wrapper.signing_bytes),)).item_bytes
         (result,) = await self._backend.submit_items([item])
         if (rejection := result.rejection) is None:
-            record.envelope_id = envelope.id
+            record.wrapper_id = wrapper.id
         elif rejection.reason is Reason.OVERSIZE:
-            raise _reject(f"oversized data: the envelope {rejection.detail}")
+            raise _reject(f"oversized data: the wrapper {rejection.detail}")
         else:
             problem = f"{rejection.reason.value} at {rejection.path}: {rejection.detail}"
-            raise UnavailableError(f"the envelope of the gateway {to_hex(self.payer)} was rejected: {problem}")
+            raise UnavailableError(f"the wrapper of the gateway {to_hex(self.payer)} was rejected: {problem}")
 
     def _prune(self) -> None:
         for key in [each for each in self._in_flight if not self.is_in_flight(each)]:
@@ -192,7 +192,7 @@ class Gateway:
                 self._aborts.get_bucket(to_hex(sender)).charge(aborts, trio.current_time())
 
     async def run(self) -> None:
-        """Forget decided envelopes and resend aborted plain transactions after each block, until cancelled."""
+        """Forget decided wrappers and resend aborted plain transactions after each block, until cancelled."""
         update_count = 0
         while True:
             update_count = await self._backend.wait_for_update(update_count)

@@ -14,9 +14,6 @@
     accounts.json         development accounts, whose keys are public (devnets only)
 
 `sequencer init` and `sequencer devnet` create homes. A running node adds its store and logs to the same directory.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A lane is one validator's hash
-chain of batches.
 """
 
 from __future__ import annotations

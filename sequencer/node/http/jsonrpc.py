@@ -1,4 +1,4 @@
-"""The JSON-RPC 2.0 envelope: requests, notifications, batches, ids and error objects.
+"""The JSON-RPC 2.0 framing: requests, notifications, batches, ids and error objects.
 
 This module knows no methods and no transport. Its caller passes a message and a function that runs one call.
 """

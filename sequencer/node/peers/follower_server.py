@@ -3,9 +3,6 @@
 The message router passes their requests here, bypassing the replica. A request for a block that does not exist yet is
 long-polled. Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
 received the fewest bytes goes next. Allowed peers, which the operator lists in the settings, get a larger share.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A lane is one validator's hash
-chain of batches.
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
 """Batch transactions or executor votes into gossip messages, and validate the transactions of other nodes.
 
-Each gossip message costs every node milliseconds of CPU time, so entries travel together in an envelope: a canonical
+Each gossip message costs every node milliseconds of CPU time, so entries travel together in one message: a canonical
 array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
 queue are dropped, and the replica retransmits them if they are still needed.
 
-Executors are dedicated nodes that run an external rollup in place of the validators. Their votes are signed execution
-results.
+Their votes are signed execution results.
 """
 
 from __future__ import annotations
@@ -29,10 +28,10 @@ from sequencer.protocol.items.outcome import Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 
 ITEM_LINGER_SECONDS = 0.25
-"""The longest time that an item waits for its envelope to fill."""
+"""The longest time that an item waits for its message to fill."""
 VERDICT_LINGER_SECONDS = 0.02
 """The same for executor votes. It is short because pending bundles wait for them."""
-MAX_ENVELOPE_ITEMS = 4_096
+MAX_GOSSIP_ENTRIES = 4_096
 ITEM_OVERHEAD_BYTES = 5
 """The largest MessagePack length prefix of an entry or of the array."""
 TIME_BYTES = 8
@@ -42,11 +41,11 @@ MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
 MAX_WAITING_BYTES = 1 << 20
 """The capacity of the queue of unpublished entries."""
 CHECK_SLICE_SECONDS = 0.001
-"""After checking items for this long, a task yields so that votes do not wait for a whole envelope."""
+"""After checking items for this long, a task yields so that votes do not wait for a whole message."""
 
 
 class GossipBatcher:
-    """Packs and publishes the envelopes of one gossip topic."""
+    """Packs and publishes the messages of one gossip topic."""
 
     def __init__(
         self,
@@ -58,8 +57,8 @@ class GossipBatcher:
         """Create a batcher for `topic`.
 
         Args:
-            get_time: Supplies envelope timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
-                With whole seconds, identical envelopes from several nodes still count as one message.
+            get_time: Supplies message timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
+                With whole seconds, identical messages from several nodes still count as one message.
         """
         self.counters: Counter[str] = Counter()
         self._network = network
@@ -83,27 +82,27 @@ class GossipBatcher:
             self._filled.unpark()
 
     async def run(self) -> None:
-        """Send envelopes until cancelled."""
+        """Send messages until cancelled."""
         while True:
             while not self._waiting:
                 await self._filled.park()
             if self._waiting_bytes < MAX_GOSSIP_BYTES:
                 await trio.sleep(self._linger_seconds)
-            self._send_envelope()
+            self._send_message()
             await trio.lowlevel.checkpoint()
 
-    def _send_envelope(self) -> None:
+    def _send_message(self) -> None:
         items = self._pop_entries()
         if self._network.publish(encode((self._get_time().to_bytes(TIME_BYTES, "big"), *items)), self._topic):
             self.counters[f"gossip_{self._topic}_published"] += len(items)
-            self.counters["gossip_envelopes_published"] += 1
+            self.counters["gossip_messages_published"] += 1
         else:
             self.counters[f"gossip_{self._topic}_rejected"] += len(items)
 
     def _pop_entries(self) -> tuple[bytes, ...]:
-        """Remove and return as many of the oldest entries as fit into one envelope."""
+        """Remove and return as many of the oldest entries as fit into one message."""
         size, count = 0, 0
-        for item in self._waiting[: MAX_ENVELOPE_ITEMS - 1]:
+        for item in self._waiting[: MAX_GOSSIP_ENTRIES - 1]:
             if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
                 break
             size += len(item) + ITEM_OVERHEAD_BYTES
@@ -113,34 +112,36 @@ class GossipBatcher:
         return items
 
 
-async def check_envelope(data: bytes, rules: ItemRules, is_wanted: Callable[[bytes], bool]) -> dict[bytes, CheckedItem]:
-    """Decode and verify the items of an envelope that pass the cheap test `is_wanted`, and return them by encoding.
+async def check_gossiped_items(
+    data: bytes, rules: ItemRules, is_wanted: Callable[[bytes], bool]
+) -> dict[bytes, CheckedItem]:
+    """Decode and verify the items of a message that pass the cheap test `is_wanted`, and return them by encoding.
 
     Raises:
-        DecodeError: The envelope or a checked item is invalid. A forged envelope thus wastes one failed check.
+        DecodeError: The message or a checked item is invalid. A forged message thus wastes one failed check.
     """
     checked = {}
     deadline = time.perf_counter() + CHECK_SLICE_SECONDS
-    for item in dict.fromkeys(decode_envelope(data)):
+    for item in dict.fromkeys(decode_gossip_message(data)):
         if time.perf_counter() >= deadline:
             await trio.lowlevel.checkpoint()
             deadline = time.perf_counter() + CHECK_SLICE_SECONDS
         if is_wanted(item):
             result = checked[item] = check_item(item, rules, verify_ed25519)
             if isinstance(result, Rejection):
-                raise DecodeError("envelope", f"contains an invalid item ({result.reason.name})")
+                raise DecodeError("message", f"contains an invalid item ({result.reason.name})")
     return checked
 
 
 _Entry: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=MAX_ITEM_BYTES)]
-_Envelope: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_length=MAX_ENVELOPE_ITEMS)]
+_Message: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_length=MAX_GOSSIP_ENTRIES)]
 
 
-def decode_envelope(data: bytes) -> tuple[bytes, ...]:
-    """Return the entries of an envelope. Raises `DecodeError` if it is malformed or empty."""
+def decode_gossip_message(data: bytes) -> tuple[bytes, ...]:
+    """Return the entries of a message. Raises `DecodeError` if it is malformed or empty."""
     if len(data) > MAX_GOSSIP_BYTES:
-        raise DecodeError("envelope", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
-    timestamp, *entries = decode(data, _Envelope, "envelope")
+        raise DecodeError("message", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
+    timestamp, *entries = decode(data, _Message, "message")
     if len(timestamp) != TIME_BYTES or not entries:
-        raise DecodeError("envelope", f"expected a timestamp of {TIME_BYTES} bytes and at least one entry")
+        raise DecodeError("message", f"expected a timestamp of {TIME_BYTES} bytes and at least one entry")
     return tuple(entries)

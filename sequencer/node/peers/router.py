@@ -1,14 +1,12 @@
 """Translate between the network's peer names and bytes and the replica's validator ids and messages.
 
-Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's inbox.
-Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable message
-is banned (G4).
+Incoming messages are filtered by type and then decoded. Messages from validators and gossip go to the driver's event
+queue. Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable
+message is banned (G4).
 
 The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
 uses the `open` channel. So does a validator that has fallen so far behind that its peers refuse its mesh connections.
 It notices that by asking for epoch changes on the `open` channel (E6).
-
-Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations
@@ -39,9 +37,9 @@ from p2p.network import (
 from p2p.protocols import BAN_SECONDS, ChannelName
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
+from sequencer.node.peers.event_queue import EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.peers.gossip import check_envelope
-from sequencer.node.peers.inbox import Inbox
+from sequencer.node.peers.gossip import check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
 from sequencer.node.peers.verdict_gossip import VerdictValidator
 from sequencer.protocol.chain.epoch_change import Membership
@@ -94,7 +92,7 @@ class _PeerState:
 class MessageRouter:
     """Encodes a node's outgoing messages, and decodes and dispatches its incoming ones."""
 
-    _inbox: Inbox
+    _event_queue: EventQueue
 
     def __init__(
         self,
@@ -153,14 +151,14 @@ class MessageRouter:
         if route == state.route:
             return
         if state.route is not None:
-            self._inbox.put_nowait(PeerDisconnected(state.id))
+            self._event_queue.put_nowait(PeerDisconnected(state.id))
         state.route, state.limiter = route, None
         if route is None:
             self._log.warning("peer_disconnected", peer=name)
         else:
             state.limiter = PeerLimiter(self.counters, len(self._names))
             self._log.info("peer_connected", peer=name, route=route)
-            self._inbox.put_nowait(PeerConnected(state.id))
+            self._event_queue.put_nowait(PeerConnected(state.id))
 
     def get_name(self, peer: ValidatorId) -> str:
         """Return a peer's name for operators. A peer that has left the membership has only its id."""
@@ -196,9 +194,9 @@ class MessageRouter:
         self._log.warning("peer_banned", peer=name, seconds=BAN_SECONDS, reason=reason)
         self._network.ban(name, BAN_SECONDS)
 
-    async def run(self, inbox: Inbox, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+    async def run(self, event_queue: EventQueue, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run the network, with this router as its event handler, until cancelled."""
-        self._inbox = inbox
+        self._event_queue = event_queue
         await self._network.run(self, task_status=task_status)
 
     async def probe_peers(self) -> None:
@@ -211,10 +209,10 @@ class MessageRouter:
                     state.is_probed = self._network.send(name, "open", payload)
 
     def has_capacity(self, source: Source) -> bool:
-        return self._inbox.has_capacity(is_bulk=source in _BULK_SOURCES)
+        return self._event_queue.has_capacity(is_bulk=source in _BULK_SOURCES)
 
     async def wait_for_capacity(self, source: Source) -> None:
-        await self._inbox.wait_for_capacity(is_bulk=source in _BULK_SOURCES)
+        await self._event_queue.wait_for_capacity(is_bulk=source in _BULK_SOURCES)
 
     def on_event(self, event: NetworkEvent) -> None:
         match event:
@@ -244,27 +242,27 @@ class MessageRouter:
         try:
             is_useful = await (self._receive_items if event.topic == "items" else self._receive_votes)(event.data)
         except PeerError:
-            self.counters["gossip_envelopes_invalid"] += 1
+            self.counters["gossip_messages_invalid"] += 1
             return ValidationResult.REJECT
         return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
-        """Queue an envelope's items, and return whether one is new and would cost its sender a fee."""
+        """Queue a message's items, and return whether one is new and would cost its sender a fee."""
         if not self.has_capacity("items"):
-            self.counters["gossip_envelopes_dropped"] += 1
+            self.counters["gossip_messages_dropped"] += 1
             return False
-        checked = await check_envelope(data, self._item_rules, self._is_item_wanted)
+        checked = await check_gossiped_items(data, self._item_rules, self._is_item_wanted)
         if checked:
             self.counters["gossip_items_received"] += len(checked)
-            self._inbox.put_nowait(ItemsGossiped(tuple(checked), checked))
+            self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
         return any(map(self._is_worth_gossiping, checked.values()))
 
     async def _receive_votes(self, data: bytes) -> bool:
-        """Queue an envelope's executor votes, and return whether one is new."""
+        """Queue a message's executor votes, and return whether one is new."""
         await self.wait_for_capacity("verdicts")
         votes, is_new = self._verdicts.unpack(data)
         self.counters["gossip_verdicts_received"] += len(votes)
-        self._inbox.put_nowait(ExecutorVotesReceived(votes))
+        self._event_queue.put_nowait(ExecutorVotesReceived(votes))
         return is_new
 
     def _receive(self, event: MessageArrived) -> None:
@@ -293,14 +291,14 @@ class MessageRouter:
             message = self._decode(event)
             if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
                 self._recorder.record(event.name, index, message)
-            self._inbox.put_nowait(MessageReceived(state.id, message))
+            self._event_queue.put_nowait(MessageReceived(state.id, message))
 
     def _on_probe_response(self, name: str, state: _PeerState, message: PeerMessage) -> None:
         """Follow a peer that is in a later epoch. The replica verifies its proofs and then starts to sync."""
         if isinstance(message, EpochChanges) and message.changes:
             state.is_followed = True
             self._update_route(name)
-            self._inbox.put_nowait(MessageReceived(state.id, message))
+            self._event_queue.put_nowait(MessageReceived(state.id, message))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:
         # The open channel carries a subset of the data channel's message types.

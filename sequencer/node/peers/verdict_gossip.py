@@ -1,11 +1,8 @@
 """The gossip topic that carries executor votes between nodes (A14).
 
 An executor vote is one executor's signature on an attestation about its external rollup: a verdict on a bundle, the
-rollup's roots, or a heartbeat. Votes are batched into envelopes. Gossip drops repeated messages, so each envelope has a
+rollup's roots, or a heartbeat. Votes are batched into messages. Gossip drops repeated messages, so each message has a
 timestamp that makes a retransmission distinct, even after a restart. The network layer rate-limits each origin.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A verdict is one rollup's YES or
-NO on a bundle. A heartbeat shows that executors are running again after a missed deadline.
 """
 
 from __future__ import annotations
@@ -17,7 +14,7 @@ from secrets import choice
 from typing import TypeAlias
 
 from p2p.network import Network
-from sequencer.node.peers.gossip import VERDICT_LINGER_SECONDS, GossipBatcher, decode_envelope
+from sequencer.node.peers.gossip import VERDICT_LINGER_SECONDS, GossipBatcher, decode_gossip_message
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -30,7 +27,7 @@ MAX_SEEN_VOTES = 16_384
 
 
 class VerdictValidator:
-    """Decodes the votes of other nodes, and recognizes envelopes that only repeat recent votes."""
+    """Decodes the votes of other nodes, and recognizes messages that only repeat recent votes."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -38,12 +35,12 @@ class VerdictValidator:
         """The hashes of recent votes. Python's hash of bytes is keyed, so a peer cannot construct collisions."""
 
     def unpack(self, data: bytes) -> tuple[Votes, bool]:
-        """Return the votes in an envelope and whether any is new. Raises `PeerError` if the envelope is invalid.
+        """Return the votes in a message and whether any is new. Raises `PeerError` if the message is invalid.
 
-        One random new vote is verified before the rest is decoded, so a forged envelope costs about one signature
+        One random new vote is verified before the rest is decoded, so a forged message costs about one signature
         check. The replica verifies the other votes after discarding duplicates.
         """
-        entries = dict.fromkeys(decode_envelope(data))
+        entries = dict.fromkeys(decode_gossip_message(data))
         new = [entry for entry in entries if hash(entry) not in self._seen]
         if new:
             decode(choice(new), ExecutorVote, "vote").verify(self._genesis, verify_ed25519)
@@ -68,10 +65,10 @@ class VerdictGossip:
         return self._gossip.counters
 
     async def run(self) -> None:
-        """Send envelopes until cancelled."""
+        """Send messages until cancelled."""
         await self._gossip.run()
 
     def publish(self, votes: Sequence[ExecutorVote]) -> None:
-        """Queue votes for the next envelopes without blocking."""
+        """Queue votes for the next messages without blocking."""
         outgoing = tuple(votes) if self._transform is None else self._transform(tuple(votes))
         self._gossip.publish([encode(vote) for vote in outgoing])

@@ -5,7 +5,7 @@
 connections   serves HTTP on TCP connections, and charges their work to the `cpu_budget`
 guard         identifies the client and rejects cross-site requests
 application   routes HTTP requests and applies the `limits`
-jsonrpc       handles the JSON-RPC envelope, for any method table
+jsonrpc       handles the JSON-RPC framing, for any method table
 dispatch      decodes parameters into the structs of `sequencer.api`
 methods/      the handlers
 eth/          the Ethereum methods of embedded EVM rollups

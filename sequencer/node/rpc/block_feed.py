@@ -1,7 +1,7 @@
 """The `/blocks` WebSocket, which pushes each block as soon as a certificate (a quorum's signatures) covers it.
 
 Subscribers share a cache of encoded messages. Each has only a height and the message that it is writing, so nothing
-queues up for a slow reader. A namespace is a rollup's part of a block, except that namespace 0 lists all items.
+queues up for a slow reader.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ Receipts and all but the newest blocks are read from the store in worker threads
 engine on the trio thread, so a query never sees a half-handled event. The engine can be ahead of the disk, so most
 queries are capped at the publisher's height, which is the highest height that is durable.
 
-Executors are dedicated nodes that run an external rollup in place of the validators. A rollup's resolved height is the
-one up to which all its bundles have committed or aborted.
+A rollup's resolved height is the one up to which all its bundles have committed or aborted.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 The RPC backend calls `read_bundle_trace` in a worker thread to load the bundle, its decision and the verdict
 certificates that the executors of external rollups signed for it. `add_in_memory_details` then adds the replica's
 diagnostics.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A verdict is one rollup's YES or
-NO on a bundle. A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

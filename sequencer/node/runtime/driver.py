@@ -20,7 +20,7 @@ import trio
 from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.node.http.cpu_budget import Stopwatch, charge_cpu
-from sequencer.node.peers.inbox import Inbox
+from sequencer.node.peers.event_queue import EventQueue
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
@@ -31,7 +31,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.effects import (
     BanPeer,
     Broadcast,
-    CallClient,
+    CallExecutionClient,
     CheckItems,
     Continue,
     Effect,
@@ -61,7 +61,7 @@ from sequencer.protocol.host.events import (
     SnapshotInstalled,
     TimerFired,
 )
-from sequencer.protocol.host.execution_api import ClientCall
+from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.item import CheckedItem, check_item
@@ -148,9 +148,9 @@ class Driver:
         coalesce: Callable[[], AbstractContextManager[None]],
         get_time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        self.call_client: Callable[[ClientCall], None] | None = None
+        self.call_client: Callable[[ExecutionCall], None] | None = None
         """Must be set before `run` if the replica has an execution client."""
-        self.inbox = Inbox()
+        self.event_queue = EventQueue()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
         self._core = core
@@ -194,8 +194,8 @@ class Driver:
         self._dispatch(self._core.start(self._read_clocks()))
         while True:
             if not self._has_bulk_work:
-                await self.inbox.wait(self._get_deadline())
-            if self.inbox or self._get_deadline() <= trio.current_time():
+                await self.event_queue.wait(self._get_deadline())
+            if self.event_queue or self._get_deadline() <= trio.current_time():
                 with self._turn_seconds.time():
                     self._run_turn()
                 await self.group_commit.wait_for_capacity()
@@ -215,12 +215,12 @@ class Driver:
     def _run_turn(self) -> None:
         """Handle a bounded batch of queued events, then fire the timer if it is due.
 
-        Events go first so that a busy node does not time out a leader whose proposal is already in the inbox.
+        Events go first so that a busy node does not time out a leader whose proposal is already in the queue.
         """
         started = now = self._read_clocks()
         effects: list[Effect] = []
         for _ in range(MAX_TURN_EVENTS):
-            event = self.inbox.pop()
+            event = self.event_queue.pop()
             if event is None:
                 break
             effects.extend(self._core.handle(event, now))
@@ -301,7 +301,7 @@ class Driver:
                 self._sink.publish(items)
             case PublishExecutorVotes(votes):
                 self._sink.publish_votes(votes)
-            case CallClient(call):  # A client must not finalize a block that this node could still lose.
+            case CallExecutionClient(call):  # A client must not finalize a block that this node could still lose.
                 assert self.call_client is not None
                 self.call_client(call)
             case RespondToSubmission(request, submissions):
@@ -332,7 +332,7 @@ class Driver:
 
     async def _load(self, effect: LoadEffect) -> None:
         work = partial(self._read, effect)
-        self.inbox.put_nowait(await trio.to_thread.run_sync(work, limiter=self._load_limiter))
+        self.event_queue.put_nowait(await trio.to_thread.run_sync(work, limiter=self._load_limiter))
 
     def _read(self, effect: LoadEffect) -> Event:
         match effect:
@@ -350,7 +350,7 @@ class Driver:
     async def _recover(self) -> None:
         """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
         recovery = await trio.to_thread.run_sync(self._store.load)
-        self.inbox.put_nowait(SnapshotInstalled(recovery))
+        self.event_queue.put_nowait(SnapshotInstalled(recovery))
 
     async def _save_snapshot(self) -> None:
         # Snapshots have their own thread, so that a large one cannot delay writing a vote.
@@ -369,7 +369,7 @@ class Driver:
         self._pending_bytes += size
         self._check_seconds.update(dict.fromkeys(map(id, items), 0.0))
         try:
-            self.inbox.put_nowait(ItemsSubmitted(request, tuple(items)))
+            self.event_queue.put_nowait(ItemsSubmitted(request, tuple(items)))
             await done.wait()
             return self._results[request]
         finally:

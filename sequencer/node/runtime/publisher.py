@@ -2,8 +2,6 @@
 
 The driver calls `Publisher` only after the writes that precede an effect are complete. `Publisher.height` is therefore
 the newest height that the RPC backend and the follower server can read from the store.
-
-A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

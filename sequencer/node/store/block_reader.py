@@ -5,8 +5,6 @@ requested record. Getters return None for a record that is pruned, corrupt or no
 
 A block's *finalization* is its certificate of FINALIZE votes.
 A block without one is final because a descendant has one.
-
-A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -4,8 +4,6 @@ Each value is appended to a *segment* file as a checksummed *frame*. Its locatio
 `update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The segments are the source of truth.
 At startup the index is updated or rebuilt from them. Corrupt frames are counted and dropped, because the node can fetch
 their contents from peers.
-
-A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -6,9 +6,6 @@ which lets startup replay any updates lost in a power failure.
 
 In `batches`, a NULL height means that no stored block contains the batch. Segment -1 marks a placeholder for a batch
 whose frame is corrupt or not yet indexed.
-
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A block's cut holds the
-last ordered batch of each lane. A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

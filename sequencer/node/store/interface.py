@@ -1,9 +1,6 @@
 """The storage interface of the node's driver (D1, D2, R1).
 
 The replica does no I/O. It returns *effects* that request reads and writes, and the driver passes them to a `Store`.
-
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A commitment holds the
-Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -7,8 +7,7 @@ start of an epoch.
 If the vote log is missing, corrupt or outdated, the validator cannot know what it has signed. It then starts as an
 *observer*, which follows the chain without signing (D1).
 
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A commitment certificate
-is a quorum's signatures on a block's execution result.
+A commitment certificate is a quorum's signatures on a block's execution result.
 """
 
 from __future__ import annotations

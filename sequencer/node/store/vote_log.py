@@ -8,8 +8,7 @@ full segment is atomically replaced by one with a newer mark and only the record
 segment belongs to the epoch of its mark, and each epoch starts with a new one.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
-Corruption anywhere else makes the log unusable. A lane is one validator's hash chain of batches. A HAVE announces the
-batches that its sender holds. A commitment holds the Merkle roots that result from executing a block.
+Corruption anywhere else makes the log unusable.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 A lane is one validator's chain of batches, a tip identifies one batch, and a cut holds one tip per lane. Validators
 announce the batches that they hold with HAVE messages. A tip is supported once a quorum has announced it (L5).
 
-A lane's floor is its finalized position. A weak quorum has enough voting power to include a correct validator.
+A lane's floor is its finalized position.
 """
 
 from __future__ import annotations

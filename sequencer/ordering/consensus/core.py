@@ -3,9 +3,6 @@
 The replica passes peer messages and timer events to `Consensus`, which updates its state and then proposes and votes as
 far as the rules allow. It performs no I/O. The replica must perform the resulting effects in order, so that each vote
 is persisted before it is sent (G5). Handlers raise `PeerError` for an invalid message.
-
-A lane is one validator's hash chain of batches. A node raises the alarm and stops signing when it detects a safety
-violation.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 Consensus calls these functions for each vote, certificate and proposal. They verify no signatures and never affect
 voting. They append findings to `ConsensusState.unverified_evidence` for the evidence pool to verify. A finding is
 either complete evidence or a single `SignedDigest`, whose conflicting counterpart a peer may hold.
-
-A lane is one validator's hash chain of batches. A block's cut holds the last ordered batch of each lane.
 """
 
 from __future__ import annotations

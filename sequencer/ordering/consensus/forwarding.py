@@ -1,8 +1,6 @@
 """Selection and rate limiting of the certificates that consensus sends to lagging peers (F1, F4, F5).
 
 Notarizations and finalizations are not broadcast, so a validator that missed votes depends on a peer to forward them.
-
-HELLO is the first message on a connection.
 """
 
 from __future__ import annotations

@@ -1,9 +1,7 @@
 """Detection of proposals that censor a lane (V8).
 
-A lane is one validator's chain of batches. Its tip is supported once a quorum has announced that it holds the batch.
-The voter withholds its vote if a proposal omits a lane whose tip has been supported for `inclusion_views` views.
-
-A block's cut holds the last ordered batch of each lane.
+Its tip is supported once a quorum has announced that it holds the batch. The voter withholds its vote if a proposal
+omits a lane whose tip has been supported for `inclusion_views` views.
 """
 
 from __future__ import annotations

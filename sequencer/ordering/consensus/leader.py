@@ -3,9 +3,7 @@
 A cut names the newest batch of each validator's lane that the block orders. `Consensus` calls `Leader.try_propose`
 whenever its state may have changed.
 
-A lane is one validator's hash chain of batches. The spam window is the range of recent blocks whose useless items
-determine whether a lane is throttled. Validators vote to notarize (accept) a block, to finalize it, or to nullify
-(skip) a view.
+The spam window is the range of recent blocks whose useless items determine whether a lane is throttled.
 """
 
 from __future__ import annotations

@@ -3,8 +3,6 @@
 This happens when a home directory is restored from a backup, or when two nodes use one key. The validator could then
 equivocate, so it must stop signing. Only certificates and finalized blocks count as proof, which Byzantine peers cannot
 forge.
-
-A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 Only `ViewChange` advances the view, and only `VoteSigner` signs. All parts append to `effects` in the order in which
 the replica must perform them. `compute_bounds` reports the size of every table that peers can fill (I11).
-
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A node raises the alarm
-and stops signing when it detects a safety violation.
 """
 
 from __future__ import annotations

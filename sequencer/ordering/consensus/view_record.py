@@ -2,8 +2,6 @@
 
 Votes are stored unverified. Their signatures are checked only when they would form a quorum, which avoids verifying
 votes that no certificate needs.
-
-A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

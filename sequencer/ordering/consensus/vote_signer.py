@@ -3,9 +3,6 @@
 Each new signature is preceded by an effect that appends it to the vote log, so a restart cannot cause an equivocation.
 The record includes its justification: the notarizations and nullifications that led to the view. The caller checks
 `voting_rules` first and broadcasts the result.
-
-An observer is a validator that lost its record of signed votes and no longer signs. A node raises the alarm and stops
-signing when it detects a safety violation. HELLO is the first message on a connection.
 """
 
 from __future__ import annotations

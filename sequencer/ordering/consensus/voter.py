@@ -2,8 +2,6 @@
 
 `voting_rules` decides whether a vote is allowed. `Voter` acts on the result by voting, or by fetching the headers and
 batches that are missing. `Consensus` calls it on timeouts and whenever its state may have changed.
-
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ The `may_*` functions stop this validator from signing conflicting messages. All
 `highest_logged_view`, the view reached before a restart (R1). The `check_*` functions validate a proposal and return
 `Accept`, `Wait` or `Reject`.
 
-A block's cut holds one tip (batch position and digest) for each validator's lane of batches. A weak quorum has enough
-voting power to include a correct validator.
+A block's cut holds one tip (batch position and digest) for each validator's lane of batches.
 """
 
 from __future__ import annotations

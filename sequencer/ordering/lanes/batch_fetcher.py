@@ -1,8 +1,7 @@
 """Fetching of missing batches (L6).
 
-A lane is one validator's hash chain of batches, and a tip is the position and digest of one batch. `Lanes` starts a
-fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block to execution. A fetch follows
-one lane from a tip down to its floor, the highest position that is not needed.
+`Lanes` starts a fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block to execution.
+A fetch follows one lane from a tip down to its floor, the highest position that is not needed.
 """
 
 from __future__ import annotations

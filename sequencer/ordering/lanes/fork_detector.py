@@ -3,7 +3,7 @@
 The lanes record every verified batch here. The first signed header at each position is retained even after the batch is
 pruned. Findings are queued for the evidence pool, which verifies them.
 
-A lane is one validator's hash chain of batches. It forks if its owner signs two batches for one position.
+It forks if its owner signs two batches for one position.
 """
 
 from __future__ import annotations

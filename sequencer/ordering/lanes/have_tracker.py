@@ -3,9 +3,6 @@
 A HAVE for a tip states that the peer holds that batch and its unfinalized ancestors. A tip is supported if a quorum has
 announced it, so a leader can safely propose it. It is weakly held if a weak quorum of peers has announced it. A correct
 peer then holds the data, and this validator may vote without it.
-
-A lane is one validator's hash chain of batches, and a tip is the position and digest of one batch. A weak quorum has
-enough voting power to include a correct validator.
 """
 
 from __future__ import annotations

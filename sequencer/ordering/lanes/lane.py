@@ -4,8 +4,7 @@ The floor is the lane's finalized tip. The chain is the gapless run of batches a
 in HAVE messages. A digest on the chain is never replaced, so the node never announces two batches for one position.
 Forks from a Byzantine owner are stored beside the chain, because consensus may still finalize them.
 
-A tip is the position and digest of one batch. A batch is pushed if its owner sent it unrequested, and delivered once
-its block is executed and stored. The window limits how far a lane may grow above its finalized position.
+A batch is pushed if its owner sent it unrequested, and delivered once its block is executed and stored.
 """
 
 from __future__ import annotations

@@ -1,15 +1,12 @@
 """The entry point of batch dissemination (L1-L9).
 
-A lane is one validator's hash chain of batches. A tip identifies one batch, a cut holds one tip per lane, and a lane's
-floor is its finalized tip. Validators announce their batches in HAVE messages, and a tip is supported once a quorum has
-announced it.
+A tip identifies one batch, a cut holds one tip per lane, and a lane's floor is its finalized tip. Validators announce
+their batches in HAVE messages, and a tip is supported once a quorum has announced it.
 
 The replica passes batches, HAVEs and timer events to `Lanes` and performs the resulting effects in order, so that a
 batch is durable before it is sent or announced. Handlers raise `PeerError` for an invalid message.
 
-The window limits how far a lane may grow above its finalized position. A weak quorum has enough voting power to include
-a correct validator. HELLO is the first message on a connection. An observer is a validator that lost its log of signed
-votes and no longer signs.
+An observer is a validator that lost its log of signed votes and no longer signs.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@
 acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
 A connection is reliable while it is open, so each batch is pushed once per connection.
 
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A HAVE announces the batches that its
-sender holds. HELLO is the first message on a connection. The floor is the lane's finalized position.
+The floor is the lane's finalized position.
 """
 
 from __future__ import annotations

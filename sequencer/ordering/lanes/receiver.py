@@ -2,8 +2,6 @@
 
 A batch arrives either pushed by the validator that owns its lane, or in response to a fetch. `Lanes` passes both kinds
 here. An invalid batch raises `PeerError`. A valid one that exceeds a limit is dropped, and fetched when needed.
-
-A lane is one validator's hash chain of batches. Its floor is its highest finalized batch.
 """
 
 from __future__ import annotations

@@ -1,11 +1,8 @@
 """Local penalties for lanes whose batches arrive late or fork (L8).
 
-A lane is one validator's hash chain of batches. A leader normally proposes a batch as soon as it holds it, expecting
-the voters to hold it too. For a penalized lane it waits until a quorum has announced the batch, and it does not advance
-a frozen (forked) lane at all. Reputation affects only latency, so validators need not agree on it. Time is measured in
-finalized blocks.
-
-A weak quorum has enough voting power to include a correct validator.
+A leader normally proposes a batch as soon as it holds it, expecting the voters to hold it too. For a penalized lane it
+waits until a quorum has announced the batch, and it does not advance a frozen (forked) lane at all. Reputation affects
+only latency, so validators need not agree on it. Time is measured in finalized blocks.
 """
 
 from __future__ import annotations

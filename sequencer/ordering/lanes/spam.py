@@ -1,16 +1,14 @@
 """Throttling of lanes that fill blocks with inadmissible items (L9).
 
-A lane is one validator's hash chain of batches. Inadmissible items pay no fee, so a validator could use its lane to
-waste every node's resources. `SpamWindow` classifies the items of recently executed blocks and limits an offending lane
-to one batch per block. The result depends only on finalized blocks, so all validators that have executed the window
-agree on it.
+Inadmissible items pay no fee, so a validator could use its lane to waste every node's resources. `SpamWindow`
+classifies the items of recently executed blocks and limits an offending lane to one batch per block. The result depends
+only on finalized blocks, so all validators that have executed the window agree on it.
 
 Relayed items are executor certificates and cross-rollup message deliveries. Any validator may submit them, so each lane
 is allowed some duplicates. System items count as relayed too, and an encrypted bundle that found no room in its block
 counts as a duplicate.
 
-An item is a log entry, and it is inadmissible if it fails validation after ordering. An executor certificate is a
-result signed by the nodes that run a rollup.
+An item is a log entry, and it is inadmissible if it fails validation after ordering.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 It maintains two invariants for HAVE messages, which announce the batches that this node holds. A batch is persisted
 before it is announced. If a lane has forked, the choice of batch is logged first, so that the node announces the same
 one after a restart.
-
-A lane is one validator's hash chain of batches. Its floor is its highest finalized batch. A block's cut holds the last
-ordered batch of each lane.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ A tip identifies one batch of a lane, and a cut holds one tip per lane. A tip is
 it with HAVE. An optimistic tip is one that the leader proposes earlier. That saves a message delay but may force voters
 to fetch the batch. `Lanes` delegates the queries of consensus to this module.
 
-A lane is one validator's hash chain of batches. Its floor is its finalized position. It is penalized for late batches
-and frozen if it forks. A weak quorum has enough voting power to include a correct validator.
+Its floor is its finalized position. It is penalized for late batches and frozen if it forks.
 """
 
 from __future__ import annotations

@@ -1,14 +1,12 @@
 """Admission of client transactions, and their hand-over to this validator's lane (A5, A6, A18).
 
-A transaction is a signed bundle. Each payer has several channels, which are independent series of sequence numbers
-(nonces). The replica submits transactions here, and the mempool passes them to the lane for batching in sequence order.
-A transaction stays until its sequence number is consumed, or until it expires, is replaced or is evicted.
+Each payer has several channels, which are independent series of sequence numbers (nonces). The replica submits
+transactions here, and the mempool passes them to the lane for batching in sequence order. A transaction stays until its
+sequence number is consumed, or until it expires, is replaced or is evicted.
 
 Transactions that have all their predecessors form the backlog, which admission windows limit (O6). The others are
 parked. If the node has no lane or blocks leave its lane out, it gossips its backlog. Each receiving validator waits in
 proportion to its rank for a transaction's channel, so that usually only one includes it (O7).
-
-A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The data structures of `Mempool`: its entries, timers, fee reservations and recently dropped transactions.
 
-A transaction is a signed bundle. It uses one sequence number (nonce) in one of its payer's independent channels. A
-bundle of Ethereum transactions uses one per leg, and each sender counts as a payer with a single channel.
+It uses one sequence number (nonce) in one of its payer's independent channels. A bundle of Ethereum transactions uses
+one per leg, and each sender counts as a payer with a single channel.
 
 A lane is the chain of batches through which a validator submits transactions for ordering.
 """

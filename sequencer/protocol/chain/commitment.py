@@ -4,8 +4,7 @@ Every node computes a commitment for every height, and each commitment contains 
 Validators sign only those of checkpoint blocks. A certificate therefore also authenticates all earlier commitments,
 and every proof starts from such a `CertifiedChain`.
 
-A checkpoint is a block with content, or the first in an interval of block time. A namespace is a rollup or the system
-state. An outbox holds a rollup's undelivered messages.
+A checkpoint is a block with content, or the first in an interval of block time.
 """
 
 from __future__ import annotations

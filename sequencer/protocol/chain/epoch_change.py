@@ -1,8 +1,7 @@
 """The proof that an epoch has ended, which also names the next committee (E5).
 
 Nodes change their committee on it, light clients follow a sequence of them, and it is the checkpoint that the L1
-contract accepts. An epoch ends with its closing block. A commitment holds the Merkle roots that result from executing a
-block.
+contract accepts. An epoch ends with its closing block.
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ An equivocation is a pair of conflicting signatures for the same view, lane posi
 covers its kind, that number and a digest (G2), so the signed objects themselves are not needed. The other form of
 evidence is a single signed object that is provably invalid (X7).
 
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch. A proposal's cut holds
-one tip per lane.
+A proposal's cut holds one tip per lane.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the chain id.
-
-Every node runs an embedded rollup, whereas only dedicated executors run an external one. A lane is one validator's hash
-chain of batches.
-"""
+"""The genesis, which defines a network's validators, rollups, balances and parameters. Its hash is the chain id."""
 
 from __future__ import annotations
 

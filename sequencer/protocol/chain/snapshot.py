@@ -2,8 +2,6 @@
 
 A quorum certificate authenticates the manifest's block and commitment, but not its size or chunk hashes. The
 downloader must therefore also check the assembled snapshot against the roots in the commitment.
-
-A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -4,9 +4,6 @@ The replica is the deterministic core of a node and performs no I/O. It returns 
 order matters: anything that follows a `Persist*` effect may leave the node only after that write is durable. `Store*`
 and `SaveSnapshot` write data that can be recovered, so nothing waits for them. An effect with a `request` id and the
 event that responds to it carry the same id.
-
-A commitment holds the Merkle roots that result from executing a block. Executors are dedicated nodes that run an
-external rollup in place of the validators.
 """
 
 from __future__ import annotations
@@ -22,7 +19,7 @@ from sequencer.protocol.chain.epoch_change import EpochChange, Membership
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.chain.vote import Certificate
-from sequencer.protocol.host.execution_api import ClientCall
+from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.items.attestation import ExecutorVote
@@ -224,10 +221,10 @@ class PublishExecutorVotes:
 
 
 @dataclass(frozen=True, slots=True)
-class CallClient:
-    """Call the executor's execution client. The response is `ClientResponded`, and no other call precedes it (A37)."""
+class CallExecutionClient:
+    """Call the execution client. The response is `ExecutionClientResponded`, and no other call precedes it (A37)."""
 
-    call: ClientCall
+    call: ExecutionCall
 
 
 class SubmissionStatus(enum.Enum):
@@ -305,7 +302,7 @@ Effect: TypeAlias = (
     | LoadSnapshotChunk
     | PublishItems
     | PublishExecutorVotes
-    | CallClient
+    | CallExecutionClient
     | RespondToSubmission
     | Continue
     | BanPeer

@@ -2,8 +2,6 @@
 
 The host (a real node or the simulator) passes them to `Replica.handle` one at a time and performs the effects that it
 returns. An event that responds to an effect repeats that effect's `request` id.
-
-Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations
@@ -17,7 +15,7 @@ from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.snapshot import SnapshotManifest
-from sequencer.protocol.host.execution_api import ClientCall, ClientResult
+from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
     Batches,
@@ -161,12 +159,12 @@ class ExecutorVotesReceived:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientResponded:
-    """The response to `CallClient`, or an error that the host noticed between calls (A37)."""
+class ExecutionClientResponded:
+    """The response to `CallExecutionClient`, or an error that the host noticed between calls (A37)."""
 
-    call: ClientCall | None
+    call: ExecutionCall | None
     """None for such an error."""
-    result: ClientResult
+    result: ExecutionCallResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,7 +210,7 @@ Event: TypeAlias = (
     | SnapshotChunkLoaded
     | SnapshotInstalled
     | ExecutorVotesReceived
-    | ClientResponded
+    | ExecutionClientResponded
     | L1EntriesFinalized
     | L1FinalityViolated
     | TimerFired

@@ -16,7 +16,7 @@ MAX_TENTATIVE_BLOCKS = 64
 
 
 @dataclass(frozen=True, slots=True)
-class OpenClient:
+class OpenExecutionClient:
     """Start a session, which discards all tentative blocks. The result is a `FinalBlock`."""
 
 
@@ -69,12 +69,12 @@ class InvalidTransaction:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientError:
+class ExecutionCallError:
     """The call failed or timed out. This says nothing about the transactions, and it ends the session."""
 
     message: str
 
 
-ClientCall: TypeAlias = OpenClient | ExecuteBlock | FinalizeBlock
+ExecutionCall: TypeAlias = OpenExecutionClient | ExecuteBlock | FinalizeBlock
 BlockResult: TypeAlias = BuiltBlock | InvalidTransaction
-ClientResult: TypeAlias = FinalBlock | BlockResult | ClientError
+ExecutionCallResult: TypeAlias = FinalBlock | BlockResult | ExecutionCallError

@@ -3,8 +3,6 @@
 A message is encoded as [number, body]. Small consensus messages use the votes channel and bulk transfers use the data
 channel, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
 A lane is one validator's chain of batches, and a position is an index in that chain.
-
-A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 The vote log is a write-ahead log. A validator records each signature in it before sending the signature, so that it
 never signs anything conflicting after a crash (D1).
-
-A lane is one validator's hash chain of batches. A HAVE announces the batches that its sender holds. A commitment holds
-the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

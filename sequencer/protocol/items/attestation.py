@@ -3,8 +3,6 @@
 Validators do not execute an external rollup. Each of its executors gossips signed attestations as `ExecutorVote`s.
 Enough matching votes to include an honest executor form an `ExecutorCertificate`, which takes effect once it is
 ordered in the log like any other item.
-
-A bundle is an atomic group of legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle.
 """
 
 from __future__ import annotations

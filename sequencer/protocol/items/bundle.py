@@ -2,8 +2,6 @@
 
 A bundle consists of legs. Each leg checks conditions and runs operations on one rollup, and either all legs take
 effect or none does. An ordinary single-rollup transaction is a bundle with one leg (A1, A2).
-
-Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

@@ -2,9 +2,6 @@
 
 They ensure that legs use only the outputs of earlier legs (A15), that the bundle mints exactly as much as it burns
 (A20), and that it gives the executors of external rollups enough time to respond (A21).
-
-A bundle is an atomic group of legs, each a transaction on one rollup. Executors are dedicated nodes that run an
-external rollup in place of the validators. A verdict is one rollup's YES or NO on a bundle.
 """
 
 from __future__ import annotations
@@ -23,9 +20,9 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer.protocol.items.client_bundle import read_client_transactions
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.wrapper import unwrap_transactions
 from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
@@ -54,7 +51,7 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     if bundle.is_encrypted:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle)
     if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
-        transactions = read_client_transactions(bundle, rules)
+        transactions = unwrap_transactions(bundle, rules)
         return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
     for index, leg in enumerate(bundle.legs):
         if leg.rollup in rules.evm_rollups.values():

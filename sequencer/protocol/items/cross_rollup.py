@@ -3,8 +3,6 @@
 An operation on the source rollup debits the sender and adds a message to that rollup's outbox. A later item, the
 delivery, credits the recipient on the destination rollup. A Merkle path to the source's outbox root authorizes the
 delivery, so it needs no signature and anyone can submit it.
-
-A bundle is an atomic group of legs, each a transaction on one rollup.
 """
 
 from __future__ import annotations

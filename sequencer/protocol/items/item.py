@@ -5,8 +5,6 @@ certificate from an external rollup's executors, the delivery of a cross-rollup 
 or an accusation.
 The mempool and the execution engine both rely on `check_item`.
 Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
-
-Executors are dedicated nodes that run an external rollup in place of the validators.
 """
 
 from __future__ import annotations

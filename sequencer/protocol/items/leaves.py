@@ -8,9 +8,6 @@ The batch root is a tree of trees with one entry per non-empty namespace:
 
 The exec root has one `ExecutionEntry` per namespace, and the pending root has one leaf per unresolved item. The
 encoders take plain arguments because they run for every item.
-
-A commitment holds the Merkle roots that result from executing a block. A namespace is a rollup or the system state. An
-item (log entry) is unresolved until it and the earlier items that it conflicts with have committed or aborted.
 """
 
 from __future__ import annotations

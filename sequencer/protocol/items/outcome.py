@@ -1,8 +1,4 @@
-"""The possible results of submitting and executing an item, which is a bundle or another entry of the ordered log.
-
-A bundle is an atomic group of legs, each a transaction on one rollup. Every node runs an embedded rollup, whereas only
-dedicated executors run an external one. An outbox holds a rollup's undelivered messages.
-"""
+"""The possible results of submitting and executing an item, which is a bundle or another entry of the ordered log."""
 
 from __future__ import annotations
 

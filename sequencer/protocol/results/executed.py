@@ -1,9 +1,4 @@
-"""The result of executing a block. The engine produces it, the store indexes it, and RPC builds proofs from it.
-
-A commitment holds the Merkle roots that result from executing a block. A namespace is a rollup or the system state. A
-bundle is an atomic group of legs, each a transaction on one rollup. A verdict is one rollup's YES or NO on a bundle.
-Every node runs an embedded rollup, whereas only dedicated executors run an external one.
-"""
+"""The result of executing a block. The engine produces it, the store indexes it, and RPC builds proofs from it."""
 
 from __future__ import annotations
 

@@ -3,10 +3,6 @@
 A proof is a certified chain of commitments plus Merkle paths to their roots. The batch root has one entry per
 namespace: namespace 0 lists an envelope (kind and id) for every item of a block, and each rollup's namespace lists the
 legs that address it. Every field is hashed or compared during verification, so changing any byte invalidates a file.
-
-A commitment holds the Merkle roots that result from executing a block. A bundle is an atomic group of legs, each a
-transaction on one rollup. Executors are dedicated nodes that run an external rollup in place of the validators. An
-outbox holds a rollup's undelivered messages.
 """
 
 from __future__ import annotations

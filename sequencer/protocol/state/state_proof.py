@@ -1,8 +1,7 @@
 """Proofs of a key's value at a height, built by the execution engine and verified by light clients.
 
 A `KeyProof` leads from the key through its namespace's state root to a commitment's `exec_root`. A `StateProof` adds
-the validators' certificate, so that it can be verified with only the genesis. A namespace is a rollup or the system
-state (namespace 0).
+the validators' certificate, so that it can be verified with only the genesis.
 """
 
 from __future__ import annotations

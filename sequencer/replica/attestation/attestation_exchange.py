@@ -3,9 +3,6 @@
 An executor vote is a signed attestation, such as a rollup's verdict on a bundle. Executors gossip their own votes and
 use those of other rollups to refine their predictions. Validators aggregate votes into certificates and put them in
 their lanes. Other full nodes ignore votes.
-
-An external rollup is run by dedicated nodes, its executors, instead of the validators. A lane is one validator's hash
-chain of batches. A bundle is an atomic cross-rollup transaction. A verdict is one rollup's YES or NO on a bundle.
 """
 
 from __future__ import annotations
@@ -16,15 +13,15 @@ from dataclasses import asdict
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.host.effects import CallClient, PublishExecutorVotes
-from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Instant, TableBounds
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
-from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.relays.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
 
 
@@ -63,14 +60,14 @@ class AttestationExchange:
         return None if self._attester is None else self._attester.get_status()
 
     @property
-    def client(self) -> ClientSession | None:
+    def client(self) -> ExecutionSession | None:
         """The session with this executor's execution client, if it has one."""
         return None if self._attester is None else self._attester.client
 
-    def on_client_response(self, response: ClientResponded) -> None:
+    def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Process a response of the execution client."""
         if self._attester is not None:
-            self._attester.on_client_response(response)
+            self._attester.on_execution_response(response)
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
@@ -116,19 +113,19 @@ class AttestationExchange:
         if self._attester is not None:
             self._attester.on_executed(executed, items)
 
-    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallClient]:
+    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallExecutionClient]:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided.
         """
-        effects: list[PublishExecutorVotes | CallClient] = []
+        effects: list[PublishExecutorVotes | CallExecutionClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
             self._pool.on_votes(votes)
             effects.extend(pack_votes(votes))
         if self.client is not None and (call := self.client.poll()) is not None:
-            effects.append(CallClient(call))
+            effects.append(CallExecutionClient(call))
         candidates = self._pool.drain_new_candidates()
         if self._state_changed:
             self._state_changed = False

@@ -7,10 +7,6 @@ puts its certificates in the validator's lane.
 A verdict depends on an assumption about earlier bundles, so an executor may vote on one bundle several times. A
 certificate is a candidate for the log if it would take effect now, and either f_r + 1 executors still support it or the
 log has confirmed its assumption. All limits are per executor, so one cannot evict another's votes.
-
-Executors are dedicated nodes that run a rollup in place of the validators. A bundle is an atomic group of legs, each a
-transaction on one rollup. A verdict is one rollup's YES or NO on a bundle. A heartbeat shows that executors are running
-again after a missed deadline. A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

@@ -9,9 +9,7 @@
 An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
 and they need no vote log to restart safely.
 
-An external rollup is run by dedicated nodes, its executors, instead of the validators. A checkpoint is a height whose
-execution result the validators sign. A bundle is an atomic cross-rollup transaction. A verdict's assumption is a hash
-of the earlier outcomes and inputs that it relies on.
+A verdict's assumption is a hash of the earlier outcomes and inputs that it relies on.
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishExecutorVotes
-from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import (
     Attestation,
     AttestationKind,
@@ -39,7 +37,7 @@ from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
-from sequencer.replica.attestation.client_session import ClientSession
+from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 
 REPUBLISH_HEIGHTS = 4
@@ -104,7 +102,7 @@ class Attester:
         self._engine = engine
         self._speculation = Speculation(genesis, engine, identity.rollup)
         has_client = identity.rollup in genesis.item_rules.client_rollups.values()
-        self.client = ClientSession(engine, identity.rollup) if has_client else None
+        self.client = ExecutionSession(engine, identity.rollup) if has_client else None
         """Set if an execution client runs the rollup. An executor never uses state sync, so `rebind` ignores it."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
@@ -162,7 +160,7 @@ class Attester:
         for signed in self._signed.values():
             signed.published = -REPUBLISH_HEIGHTS
 
-    def on_client_response(self, response: ClientResponded) -> None:
+    def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Pass on the execution client's response, which may enable further votes."""
         assert self.client is not None
         self.client.on_response(response)

@@ -8,8 +8,8 @@ a known reason for it to abort.
 Each verdict includes its assumption, a digest of the ancestor outcomes and inputs that it used. The log applies a
 verdict only if the assumption proves true, so a wrong prediction costs another vote but never causes a wrong outcome.
 
-An external rollup is run by dedicated nodes, its executors, instead of the validators. Its verdict is YES or NO for its
-legs, the parts of a bundle that run on that rollup. A bundle is decided once all its legs commit or all abort.
+Its verdict is YES or NO for its legs, the parts of a bundle that run on that rollup. A bundle is decided once all its
+legs commit or all abort.
 """
 
 from __future__ import annotations

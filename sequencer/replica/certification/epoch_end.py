@@ -1,6 +1,6 @@
 """Obtain the proof that the current epoch has ended, by assembling it or from peers (E5, E6).
 
-A commitment holds the Merkle roots that result from executing a block. The closing block is the last of its epoch.
+The closing block is the last of its epoch.
 """
 
 from __future__ import annotations

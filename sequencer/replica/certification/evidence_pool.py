@@ -7,8 +7,6 @@ An equivocator may send its two messages to different nodes. A node therefore al
 disagrees with its own data, so that a peer with the other signature can build the evidence. To bound the work that
 peers can cause, evidence is verified only if it would be stored, and storage is limited per signer. Evidence expires
 when the node forgets the committee of its epoch, after which it cannot be added again.
-
-A lane is one validator's hash chain of batches.
 """
 
 from __future__ import annotations

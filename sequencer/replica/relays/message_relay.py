@@ -5,8 +5,7 @@ proof against a recent outbox root. The step loop polls the relay after each exe
 source build the deliveries, and validators take turns putting them in their lanes. Validators do not have the state of
 external rollups, so executors gossip those deliveries to them.
 
-A lane is one validator's hash chain of batches. An external rollup is run by dedicated nodes, its executors. A
-validator's rank is its position in a message's order of turns.
+A validator's rank is its position in a message's order of turns.
 """
 
 from __future__ import annotations

@@ -1,15 +1,12 @@
 """Stagger the inclusion of items that every validator knows, so that usually only one lane carries them (A9, A19).
 
-A lane is one validator's chain of batches. Any validator can put an executor certificate or a message delivery in its
-lane, but only the first copy in the log takes effect. An item's subject is a digest of the matter that it decides, such
-as a message id or a bundle and rollup. Copies with different signers or proofs have the same subject.
+Any validator can put an executor certificate or a message delivery in its lane, but only the first copy in the log
+takes effect. An item's subject is a digest of the matter that it decides, such as a message id or a bundle and rollup.
+Copies with different signers or proofs have the same subject.
 
 Hashing the subject with each validator's index ranks the validators. Rank 0 includes the item immediately. Each further
 rank waits another `heights_per_rank` blocks, and longer if it sees the subject in another lane. Near a deadline, no
 validator waits. A validator includes each item once, and at most one item per subject at each height.
-
-An executor certificate is a result signed by the nodes that run a rollup. A delivery credits a cross-rollup message to
-its recipient. A bundle is an atomic cross-rollup transaction.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.primitives import Height, ValidatorId, ValidatorIndex
 
 MAX_RESPONSE_BYTES = MAX_MESSAGE_BYTES - (256 << 10)
-"""The size budget of a response, which leaves space for the envelope, a certificate, an epoch change and shares."""
+"""The size budget of a response, which leaves space for the framing, a certificate, an epoch change and shares."""
 
 # Upper bounds on encoded sizes, used to fill a response without encoding it.
 _BLOCK_OVERHEAD_BYTES = 1 << 10

@@ -3,8 +3,7 @@
 A node with `"behaviour": "false-attestations"` executes correctly, but passes its votes through `falsify_votes`
 before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12).
 
-Executors are dedicated nodes that run an external rollup in place of the validators. An attestation is a result that
-they sign. A verdict is one rollup's YES or NO on a bundle.
+An attestation is a result that they sign.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Self
 
 from sequencer.protocol.ethereum.block import Header
-from sequencer.testing.chaos.client_state import ClientStateReader
+from sequencer.testing.chaos.anvil_state import AnvilStateReader
 from sequencer.testing.chaos.workload import Workload
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.errors import DevnetError
@@ -93,7 +93,7 @@ class Checker:
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
-            rollup.name: ClientStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
+            rollup.name: AnvilStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
         }
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()

@@ -3,8 +3,6 @@
 There are two sources. A validator's vote log records each message before it is sent. The `wire.jsonl` of a node with
 the setting `is_wire_recorded` records the signatures that it received. Crash scenarios compare the two to show that a
 restart never makes a validator lose a vote or sign a conflicting one.
-
-A lane is one validator's hash chain of batches. A commitment holds the Merkle roots that result from executing a block.
 """
 
 from __future__ import annotations

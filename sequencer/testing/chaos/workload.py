@@ -29,13 +29,13 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Equals
-from sequencer.protocol.items.client_bundle import check_client_transactions, make_client_legs
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import SignedItem
-from sequencer.testing.chaos.client_state import MARKERS_PER_RECIPIENT, make_marker_key
+from sequencer.testing.chaos.anvil_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.invariants import Decision, Marker
@@ -235,7 +235,7 @@ class Workload:
     def _sign_client(self, group: str, turn: int) -> Submission:
         """Pay on each anvil rollup as `client_state` describes.
 
-        A `load` account pays for the envelope (A36), because a gateway does not say whether a validator accepted it.
+        A `load` account pays for the wrapper (A36), because a gateway does not say whether a validator accepted it.
         """
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
         if (bit := next(self._marker_bits)) == 0:
@@ -245,10 +245,10 @@ class Workload:
             self.genesis, self._nonces, key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort
         )
         raws = [leg.raw for leg in signed.transactions]
-        transactions = check_client_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
+        transactions = check_wrapped_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
         assert isinstance(transactions, EvmBundle), transactions
         payer, channel, sequence = self._channels.popleft()
-        envelope = Bundle(
+        wrapper = Bundle(
             chain_id=self.genesis.chain_id,
             payer=payer.address,
             channel=channel,
@@ -257,7 +257,7 @@ class Workload:
             valid_until=self._height + VALID_HEIGHTS,
             decide_within=max(DEFAULT_DECIDE_WITHIN, self.genesis.item_rules.min_decide_within),
             deps=(),
-            legs=make_client_legs(transactions, payer.address),
+            legs=make_wrapper_legs(transactions, payer.address),
         )
 
         def release(decision: Decision) -> None:
@@ -265,8 +265,8 @@ class Workload:
             self._release_key(key, signed if decision.is_committed else None)  # An abort leaves no block (A38).
 
         names = tuple(rollup.name for rollup in rollups)
-        marker = Marker(to_hex(envelope.id), make_marker_key(recipient, bit), names, must_abort)
-        return Submission(group, marker, sign_bundle(envelope, [payer]).item_bytes, release)
+        marker = Marker(to_hex(wrapper.id), make_marker_key(recipient, bit), names, must_abort)
+        return Submission(group, marker, sign_bundle(wrapper, [payer]).item_bytes, release)
 
     def _release_key(self, key: bytes, included: SignedItem | None) -> None:
         """Make an Ethereum key available again, after the nonces that `included` consumed."""

@@ -2,9 +2,6 @@
 
 Nodes are addressed by name, such as "val0". A node's home is the directory with its keys, settings and data. This
 module sends JSON-RPC with the standard library, so that a bug in the SDK cannot hide a bug in the node.
-
-Executors are dedicated nodes that run an external rollup in place of the validators. A commitment holds the Merkle
-roots that result from executing a block.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.testing.chaos import client_state, runner, workload
+from sequencer.testing.chaos import anvil_state as client_state
+from sequencer.testing.chaos import runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, draw_schedule
 from sequencer.testing.devnet import Devnet

@@ -32,7 +32,7 @@ async def test_burst_of_200_reaches_every_peer() -> None:
     """With libp2p's default queues and rate limit, only 32 arrive."""
     async with run_cluster(3) as nodes:
         await wait_for_mesh(nodes)
-        sent = [b"envelope %d" % number for number in range(200)]
+        sent = [b"message %d" % number for number in range(200)]
         await publish_all(nodes[0], sent)
         for node in nodes[1:]:
             for count in range(len(sent)):  # One timeout per message tolerates slow machines.

@@ -54,7 +54,7 @@ INVALID_REQUESTS: dict[str, object] = {
 
 
 @pytest.mark.parametrize("kind", INVALID_REQUESTS)
-async def test_invalid_envelope_gets_invalid_request(server: RunningServer, kind: str) -> None:
+async def test_malformed_request_gets_invalid_request(server: RunningServer, kind: str) -> None:
     response = (await server.post(json.dumps(INVALID_REQUESTS[kind]).encode())).json()
     assert response["error"]["code"] == -32600
 

@@ -83,7 +83,7 @@ def test_A23_bundle_that_is_ordered_repeatedly_is_published_once_at_its_admitted
 @pytest.mark.parametrize(
     ("size", "counts"), [(1, [1_024, 1]), (512, [126, 126, 1]), (MAX_ENTRY_BYTES, [1, 1]), (1, [])]
 )
-def test_packed_entries_fit_into_the_largest_envelope(chain: DataHarness, size: int, counts: list[int]) -> None:
+def test_packed_entries_fit_into_the_largest_bundle(chain: DataHarness, size: int, counts: list[int]) -> None:
     groups = list(pack_entries([bytes(size)] * sum(counts)))
     assert list(map(len, groups)) == counts
     for group in groups:

@@ -16,7 +16,7 @@ from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     BanPeer,
-    CallClient,
+    CallExecutionClient,
     CheckItems,
     Continue,
     Effect,
@@ -64,7 +64,7 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
 async def test_A37_client_finalizes_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
     store, call = GatedStore(), FinalizeBlock(1, bytes(32))
     store.gate.clear()
-    driver = make_driver(ScriptedCore(first=[make_persist(1), CallClient(call)]), store, RecordingSink())
+    driver = make_driver(ScriptedCore(first=[make_persist(1), CallExecutionClient(call)]), store, RecordingSink())
     driver.call_client = client = Mock()
     nursery.start_soon(driver.run)
 
@@ -86,10 +86,10 @@ async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery:
     core = ScriptedCore(script)
     driver = make_driver(core, store, sink)
     nursery.start_soon(driver.run)
-    driver.inbox.put_nowait(PeerConnected(1))
+    driver.event_queue.put_nowait(PeerConnected(1))
     await wait_until(lambda: store.entered)
     for peer in range(2, 6):
-        driver.inbox.put_nowait(PeerConnected(peer))
+        driver.event_queue.put_nowait(PeerConnected(peer))
         await wait_until(partial(core.has_handled, peer))
     assert sink.lines == []
 
@@ -117,8 +117,8 @@ async def test_results_of_checks_and_loads_return_as_events_with_their_request_i
         lambda event: [CheckItems(7, (b"bad",)), LoadBlocks(8, 1, 5), Continue()] if event == PeerConnected(1) else []
     )
     driver = make_driver(core, GatedStore(), RecordingSink())
-    driver.inbox.put_nowait(PeerConnected(1))
-    driver.inbox.put_nowait(PeerConnected(2))
+    driver.event_queue.put_nowait(PeerConnected(1))
+    driver.event_queue.put_nowait(PeerConnected(2))
     nursery.start_soon(driver.run)
 
     await wait_until(lambda: len(core.events) == 5)
@@ -154,7 +154,7 @@ async def test_due_timer_fires_after_queued_events(nursery: trio.Nursery) -> Non
     core = ScriptedCore()
     core.timer = int(trio.current_time() * 1000) - 1
     driver = make_driver(core, GatedStore(), RecordingSink())
-    driver.inbox.put_nowait(PeerConnected(1))
+    driver.event_queue.put_nowait(PeerConnected(1))
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) >= 2)
     core.timer = None
@@ -170,14 +170,14 @@ async def wait_until_jumping(condition: Callable[[], object]) -> None:
                 await trio.sleep_forever()
 
 
-async def test_producer_blocks_while_the_inbox_is_full(autojump_clock: trio.testing.MockClock) -> None:
+async def test_producer_blocks_while_the_queue_is_full(autojump_clock: trio.testing.MockClock) -> None:
     driver = make_driver(ScriptedCore(), GatedStore(), RecordingSink())
     with trio.move_on_after(0.05) as scope:
         for peer in range(1_000):
-            await driver.inbox.wait_for_capacity(is_bulk=False)
-            driver.inbox.put_nowait(PeerConnected(peer))
+            await driver.event_queue.wait_for_capacity(is_bulk=False)
+            driver.event_queue.put_nowait(PeerConnected(peer))
     assert scope.cancelled_caught
-    assert len(driver.inbox) == 256
+    assert len(driver.event_queue) == 256
 
 
 async def test_submit_returns_the_result_and_cleans_up_after_cancellation(nursery: trio.Nursery) -> None:
@@ -238,7 +238,7 @@ async def test_large_backlog_is_handled_in_several_turns(nursery: trio.Nursery) 
     core = ScriptedCore()
     driver = make_driver(core, GatedStore(), RecordingSink())
     for _ in range(200):
-        driver.inbox.put_nowait(ItemsGossiped((b"x",)))
+        driver.event_queue.put_nowait(ItemsGossiped((b"x",)))
     nursery.start_soon(driver.run)
     await wait_until(lambda: len(core.events) == 200)
     assert driver.counters["turns"] >= 4
@@ -256,5 +256,5 @@ async def test_endless_execution_starves_neither_events_nor_admission(nursery: t
     driver = make_driver(core, GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
     await wait_until(lambda: ItemsChecked(1, ()) in core.events)
-    driver.inbox.put_nowait(PeerConnected(1))
+    driver.event_queue.put_nowait(PeerConnected(1))
     await wait_until(lambda: PeerConnected(1) in core.events)

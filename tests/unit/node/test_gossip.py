@@ -1,4 +1,4 @@
-"""Packing of items into gossip envelopes, and rejection of invalid envelopes."""
+"""Packing of items into gossip messages, and rejection of invalid messages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import trio.testing
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
-from sequencer.node.peers.gossip import MAX_WAITING_BYTES, GossipBatcher, check_envelope, decode_envelope
+from sequencer.node.peers.gossip import MAX_WAITING_BYTES, GossipBatcher, check_gossiped_items, decode_gossip_message
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -47,7 +47,7 @@ async def drain(gossip: GossipBatcher | VerdictGossip) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_items_within_the_linger_time_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
+async def test_items_within_the_linger_time_share_a_message(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
     items = tuple(b"item%d" % number for number in range(100))
@@ -56,14 +56,14 @@ async def test_items_within_the_linger_time_share_an_envelope(autojump_clock: tr
 
     await drain(gossip)
 
-    assert [decode_envelope(data) for data in sink.published] == [items]
+    assert [decode_gossip_message(data) for data in sink.published] == [items]
     assert gossip.counters["gossip_items_published"] == 100
 
 
 async def test_retransmission_with_a_later_timestamp_is_a_different_message(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
-    """Gossip deduplicates by content and would drop an identical envelope."""
+    """Gossip deduplicates by content and would drop an identical message."""
     sink = Sink()
     now = iter((1, 1, 2))
     gossip = GossipBatcher(sink, get_time=lambda: next(now))
@@ -73,7 +73,7 @@ async def test_retransmission_with_a_later_timestamp_is_a_different_message(
     assert sink.published[0] == sink.published[1] != sink.published[2]
 
 
-async def test_large_items_are_split_across_envelopes_without_loss(autojump_clock: trio.testing.MockClock) -> None:
+async def test_large_items_are_split_across_messages_without_loss(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = GossipBatcher(sink)
     items = tuple(bytes([number]) * 20_000 for number in range(10))
@@ -82,10 +82,10 @@ async def test_large_items_are_split_across_envelopes_without_loss(autojump_cloc
     await drain(gossip)
 
     assert all(len(data) <= MAX_GOSSIP_BYTES for data in sink.published)
-    assert tuple(item for data in sink.published for item in decode_envelope(data)) == items
+    assert tuple(item for data in sink.published for item in decode_gossip_message(data)) == items
 
 
-async def test_items_that_exceed_the_queue_or_an_envelope_are_dropped() -> None:
+async def test_items_that_exceed_the_queue_or_a_message_are_dropped() -> None:
     gossip = GossipBatcher(Sink())
     gossip.publish([bytes(10_000)] * 200)
     gossip.publish([bytes(MAX_GOSSIP_BYTES)])
@@ -109,12 +109,12 @@ async def test_items_that_exceed_the_queue_or_an_envelope_are_dropped() -> None:
         bytes(MAX_GOSSIP_BYTES + 1),
     ],
 )
-def test_malformed_envelope_is_rejected(data: bytes) -> None:
+def test_malformed_message_is_rejected(data: bytes) -> None:
     with pytest.raises(DecodeError):
-        decode_envelope(data)
+        decode_gossip_message(data)
 
 
-async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_envelope() -> None:
+async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_message() -> None:
     genesis = generate_network(DevnetConfig(1, "alpha", None)).genesis
     account = Account(bytes(32))
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
@@ -126,10 +126,10 @@ async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_
         screened.append(item)
         return item != b"unwanted"
 
-    envelope = encode((TIME, b"unwanted", good.item_bytes, good.item_bytes))
-    assert await check_envelope(envelope, genesis.item_rules, is_wanted) == {good.item_bytes: good}
+    message = encode((TIME, b"unwanted", good.item_bytes, good.item_bytes))
+    assert await check_gossiped_items(message, genesis.item_rules, is_wanted) == {good.item_bytes: good}
     with pytest.raises(DecodeError):
-        await check_envelope(encode((TIME, bad.item_bytes, good.item_bytes)), genesis.item_rules, is_wanted)
+        await check_gossiped_items(encode((TIME, bad.item_bytes, good.item_bytes)), genesis.item_rules, is_wanted)
     assert screened == [b"unwanted", good.item_bytes, bad.item_bytes]
 
 
@@ -138,4 +138,4 @@ async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.test
     gossip = GossipBatcher(sink)
     gossip.publish(items)
     await drain(gossip)
-    assert [decode_envelope(data) for data in sink.published] == [items]
+    assert [decode_gossip_message(data) for data in sink.published] == [items]

@@ -23,8 +23,8 @@ from sequencer.node.home.home import Home, NodeKeys
 from sequencer.node.home.identity import make_network_config
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
+from sequencer.node.peers.event_queue import MAX_QUEUED_EVENT_BYTES, EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.peers.inbox import MAX_INBOX_BYTES, Inbox
 from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, SHARE_MESSAGE_BURST, PeerLimiter
 from sequencer.node.peers.router import MessageRouter
 from sequencer.protocol.chain.batch import Batch, BatchHeader
@@ -77,7 +77,7 @@ class RouterHarness:
         if not is_validator:
             homes[0] = make_home(genesis, NodeKeys((), None, None, bytes(32)))
         self.own, self.other = (hub.create(make_network_config(home, VALIDATORS)) for home in homes)
-        self.inbox = Inbox()
+        self.event_queue = EventQueue()
         self.is_worth_gossiping = True
         self.other_events = EventLog()
         self.log, self.wire_log = LogCapture(), LogCapture()
@@ -99,10 +99,10 @@ class RouterHarness:
         return [entry["reason"] for entry in self.log.entries if entry["event"] == "peer_banned"]
 
     async def start(self, nursery: trio.Nursery) -> None:
-        await nursery.start(self.router.run, self.inbox)
+        await nursery.start(self.router.run, self.event_queue)
         await nursery.start(self.other.run, self.other_events)
-        await wait_until(lambda: self.inbox)
-        assert self.inbox.pop() == PeerConnected(1)
+        await wait_until(lambda: self.event_queue)
+        assert self.event_queue.pop() == PeerConnected(1)
 
 
 def make_home(genesis: Genesis, keys: NodeKeys) -> Home:
@@ -116,23 +116,23 @@ async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.other.send("val0", "votes", encode_message(MESSAGE))
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == MessageReceived(1, MESSAGE)
+    await wait_until(lambda: harness.event_queue)
+    assert harness.event_queue.pop() == MessageReceived(1, MESSAGE)
     nursery.cancel_scope.cancel()
 
 
-async def test_inbox_full_of_batches_pauses_only_the_data_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
+async def test_queue_full_of_batches_pauses_only_the_data_channel(nursery: trio.Nursery, genesis: Genesis) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    header = BatchHeader(0, 1, 1, bytes(32), bytes(32), MAX_INBOX_BYTES, 1)
-    batch = MessageReceived(1, Batch(header, bytes(64), bytes(MAX_INBOX_BYTES)))
-    harness.inbox.put_nowait(batch)
+    header = BatchHeader(0, 1, 1, bytes(32), bytes(32), MAX_QUEUED_EVENT_BYTES, 1)
+    batch = MessageReceived(1, Batch(header, bytes(64), bytes(MAX_QUEUED_EVENT_BYTES)))
+    harness.event_queue.put_nowait(batch)
     harness.other.send("val0", "data", encode_message(SyncRequest(1, 2)))
     harness.other.send("val0", "votes", encode_message(MESSAGE))
     await wait_all_tasks_blocked()
-    assert list(iter(harness.inbox.pop, None)) == [MessageReceived(1, MESSAGE), batch]
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == MessageReceived(1, SyncRequest(1, 2))
+    assert list(iter(harness.event_queue.pop, None)) == [MessageReceived(1, MESSAGE), batch]
+    await wait_until(lambda: harness.event_queue)
+    assert harness.event_queue.pop() == MessageReceived(1, SyncRequest(1, 2))
     nursery.cancel_scope.cancel()
 
 
@@ -172,8 +172,8 @@ async def test_undecodable_message_bans_its_sender(nursery: trio.Nursery, genesi
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.other.send("val0", channel, b"\x93no message")  # type: ignore[arg-type]  # one of the two names
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == PeerDisconnected(1)
+    await wait_until(lambda: harness.event_queue)
+    assert harness.event_queue.pop() == PeerDisconnected(1)
     assert harness.router.counters["messages_undecodable"] == 1
     assert [reason.partition(":")[0] for reason in harness.get_logged_bans()] == ["message.number"]
     nursery.cancel_scope.cancel()
@@ -223,8 +223,8 @@ async def test_unsolicited_response_is_dropped(nursery: trio.Nursery, genesis: G
     for _ in range(3):
         harness.other.send("val0", "data", encode_message(SyncResponse((), None)))
     await wait_until(lambda: harness.router.counters["responses_unsolicited"] == 2)
-    assert harness.inbox.pop() == MessageReceived(1, SyncResponse((), None))
-    assert harness.inbox.pop() is None
+    assert harness.event_queue.pop() == MessageReceived(1, SyncResponse((), None))
+    assert harness.event_queue.pop() is None
     nursery.cancel_scope.cancel()
 
 
@@ -268,8 +268,8 @@ async def test_message_on_the_wrong_channel_bans_its_sender(nursery: trio.Nurser
     harness = RouterHarness(genesis)
     await harness.start(nursery)
     harness.other.send("val0", "data", encode_message(MESSAGE))
-    await wait_until(lambda: harness.inbox)
-    assert harness.inbox.pop() == PeerDisconnected(1)
+    await wait_until(lambda: harness.event_queue)
+    assert harness.event_queue.pop() == PeerDisconnected(1)
     nursery.cancel_scope.cancel()
 
 
@@ -285,18 +285,18 @@ async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bu
         for item in (b"unwanted", b"malformed", signed.item_bytes)
     ]
     assert results == [ValidationResult.IGNORE, ValidationResult.REJECT, ValidationResult.ACCEPT]
-    assert harness.inbox.pop() == ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed})
+    assert harness.event_queue.pop() == ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed})
     harness.is_worth_gossiping = False
     arrival = GossipArrived("peer", encode((bytes(8), signed.item_bytes)))
     assert await harness.router.on_gossip(arrival) is ValidationResult.IGNORE
     nursery.cancel_scope.cancel()
 
 
-async def test_A14_executor_votes_of_one_envelope_are_delivered_as_one_event(nursery: trio.Nursery) -> None:
+async def test_A14_executor_votes_of_one_gossip_message_are_delivered_as_one_event(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
-    await nursery.start(harness.router.run, harness.inbox)
+    await nursery.start(harness.router.run, harness.event_queue)
     assert await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES), "verdicts")) is ValidationResult.ACCEPT
-    assert harness.inbox.pop() == ExecutorVotesReceived(VOTES)
+    assert harness.event_queue.pop() == ExecutorVotesReceived(VOTES)
     nursery.cancel_scope.cancel()
 
 

@@ -52,7 +52,7 @@ def pack(*votes: ExecutorVote) -> bytes:
     return encode((bytes(8), *map(encode, votes)))
 
 
-async def test_votes_published_together_share_an_envelope(autojump_clock: trio.testing.MockClock) -> None:
+async def test_votes_published_together_share_a_message(autojump_clock: trio.testing.MockClock) -> None:
     sink = Sink()
     gossip = VerdictGossip(sink)
     gossip.publish(VOTES)
@@ -60,7 +60,7 @@ async def test_votes_published_together_share_an_envelope(autojump_clock: trio.t
     assert [decode_votes(data) for data in sink.published] == [VOTES]
 
 
-async def test_retransmitted_votes_get_a_distinct_envelope(autojump_clock: trio.testing.MockClock) -> None:
+async def test_retransmitted_votes_get_a_distinct_message(autojump_clock: trio.testing.MockClock) -> None:
     """Gossip would drop an identical message as a duplicate."""
     sink = Sink()
     gossip = VerdictGossip(sink)
@@ -84,7 +84,7 @@ async def test_retransmitted_votes_get_a_distinct_envelope(autojump_clock: trio.
         encode((encode(VOTES[0]),)),
     ],
 )
-def test_malformed_envelope_is_rejected(data: bytes) -> None:
+def test_malformed_message_is_rejected(data: bytes) -> None:
     with pytest.raises(PeerError):
         decode_votes(data)
 

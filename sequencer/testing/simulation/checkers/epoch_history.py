@@ -2,8 +2,6 @@
 
 A vote exists once it is durable or sent, whichever happens first. A certificate exists once a quorum of votes exists,
 even if no node has assembled it. W is the total voting power and F = (W - 1) // 3 is the tolerated Byzantine power.
-
-The vote log is a validator's write-ahead log of signed messages.
 """
 
 from __future__ import annotations

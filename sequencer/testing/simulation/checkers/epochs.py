@@ -1,7 +1,7 @@
 """Check how nodes end an epoch and enter the next (I20, I21, I23, E3-E6).
 
 The closing block is the last of its epoch that is executed, and its descendants are suffix blocks. An epoch change is
-the proof that an epoch has ended. The vote log is a validator's write-ahead log of signed messages.
+the proof that an epoch has ended.
 """
 
 from __future__ import annotations

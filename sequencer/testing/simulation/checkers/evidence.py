@@ -1,7 +1,6 @@
 """Check that evidence of misbehaviour is sound and that repeated equivocation is detected (X1-X7).
 
-A lane is one validator's hash chain of batches. A behaviour is a named attack that a simulated Byzantine validator
-runs.
+A behaviour is a named attack that a simulated Byzantine validator runs.
 """
 
 from __future__ import annotations

@@ -3,7 +3,6 @@
 The workload makes a bundle write a unique marker key on each rollup that it touches, so a partial commit is visible in
 the state.
 
-A bundle is an atomic cross-rollup transaction. A commitment holds the Merkle roots that result from executing a block.
 The reference interpreter is an independent, simple implementation of execution.
 """
 

@@ -1,8 +1,6 @@
 """Record the global history of a simulated run, and collect the violations that checkers report.
 
 `EpochHistory` holds the votes and certificates of each epoch. F is the tolerated Byzantine power.
-
-A lane is one validator's hash chain of batches. A tip is the position and digest of one batch.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Check liveness after the injected faults have healed, and check that only faulty peers are banned.
 
 The simulator calls `check_after_heal` some time after the faults end, and each `check_end` at the end of the run.
-
-A lane is one validator's hash chain of batches. A node raises the alarm and stops signing when it detects a safety
-violation.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Check the responses that validators give to clients that submit bundles (O5).
 
-An item is a log entry, such as a bundle (an atomic cross-rollup transaction). A validator accepts an item by writing it
-to one of its own batches.
+A validator accepts an item by writing it to one of its own batches.
 """
 
 from __future__ import annotations

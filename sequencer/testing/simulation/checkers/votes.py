@@ -1,9 +1,6 @@
 """Check the messages that honest validators sign, across crashes and restarts.
 
 These checkers compare each message with the global history of the run at the time it leaves the node.
-
-Validators vote to notarize (accept) a block, to finalize it, or to nullify (skip) a view. The vote log is a validator's
-write-ahead log of signed messages. HELLO is the first message on a connection.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 The protocol assumes that synced data is durable. Faults that break this assumption therefore affect only the validators
 that the plan designates as unreliable, which count towards the tolerated faulty voting power.
-
-The vote log is a validator's write-ahead log of signed messages.
 """
 
 from __future__ import annotations

@@ -200,7 +200,7 @@ class SimulatedNode:
         self.snapshots_installed = 0
         """The number of times that the node caught up by state sync."""
         self.blocks_pruned = 0
-        self._inbox: deque[tuple[Callable[..., None], tuple[object, ...]]] = deque()
+        self._event_queue: deque[tuple[Callable[..., None], tuple[object, ...]]] = deque()
         self._on_late: Callable[[], None] | None = None
         self._environment = environment
         self._scheduler = environment.scheduler
@@ -268,7 +268,7 @@ class SimulatedNode:
         self.replica = None
         self.scheduled_crash = None
         self._waiting = []
-        self._inbox.clear()
+        self._event_queue.clear()
         self._followers.clear()
         votes, records, _ = self.store.crash(rng or self._rng, survival)
         self._environment.observer.on_durable(self, votes, records)
@@ -297,15 +297,15 @@ class SimulatedNode:
     def resume(self) -> None:
         """Resume the process and handle the queued events in order."""
         self.is_paused = False
-        while self._inbox and not self.is_paused:
-            callback, arguments = self._inbox.popleft()
+        while self._event_queue and not self.is_paused:
+            callback, arguments = self._event_queue.popleft()
             callback(*arguments)
         self._timer_us = None
         self._arm_timer()
 
     def _defer(self, callback: Callable[..., None], *arguments: object) -> None:
         """Queue a callback until the process resumes."""
-        self._inbox.append((callback, arguments))
+        self._event_queue.append((callback, arguments))
         if self._on_late is not None:
             self._on_late()
 

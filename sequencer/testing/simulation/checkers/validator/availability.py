@@ -1,10 +1,9 @@
 """Check data availability: every batch in a notarized block can be fetched from some validator.
 
-A lane is one validator's chain of batches. A HAVE message announces that its sender has durably stored a lane up to a
-given batch, the tip. Leaders and voters rely on HAVEs in place of the data itself.
+A HAVE message announces that its sender has durably stored a lane up to a given batch, the tip. Leaders and voters rely
+on HAVEs in place of the data itself.
 
-A block is notarized once a quorum has voted to accept it. A weak quorum has enough voting power to include a correct
-validator.
+A block is notarized once a quorum has voted to accept it.
 """
 
 from __future__ import annotations

@@ -3,9 +3,7 @@
 `ModelTracker` calls these monitors with a `ValidatorModel`, which gives the validator's view and certificates as
 reconstructed from the messages that it received.
 
-Validators vote to notarize (accept) a block, to finalize it, or to nullify (skip) a view. A quorum of votes forms a
-certificate. A cut holds the last ordered batch of each validator. HELLO is the first message on a connection. A weak
-quorum has enough voting power to include a correct validator.
+A quorum of votes forms a certificate. A cut holds the last ordered batch of each validator.
 """
 
 from __future__ import annotations

@@ -7,9 +7,7 @@ The model cannot always know whether the replica accepted a message, for example
 tracks both what the validator may know and what it certainly knows. Monitors use the former to decide whether an action
 is allowed, and the latter to decide whether an action is required.
 
-Validators vote to notarize (accept) a block, to finalize it, or to nullify (skip) a view. A lane is one validator's
-hash chain of batches. Its owner pushes them to every peer. A HAVE announces the batches that its sender holds. The vote
-log is a validator's write-ahead log of signed messages.
+Its owner pushes them to every peer.
 """
 
 from __future__ import annotations

@@ -15,24 +15,24 @@ from sequencer.protocol.chain.genesis import ANVIL_VM
 from sequencer.protocol.codec import encode
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import decode_transaction
-from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     MAX_TENTATIVE_BLOCKS,
     BuiltBlock,
-    ClientCall,
-    ClientError,
-    ClientResult,
+    ExecutionCall,
+    ExecutionCallError,
+    ExecutionCallResult,
     FinalBlock,
     FinalizeBlock,
     InvalidTransaction,
-    OpenClient,
+    OpenExecutionClient,
 )
 from sequencer.protocol.items.attestation import Attestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer.protocol.items.bundle import Leg, Operation
-from sequencer.protocol.items.client_bundle import check_client_transactions, make_client_legs
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.items.wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
@@ -64,13 +64,13 @@ class NonceClient:
     final: int = 0
     is_open: bool = False
 
-    def respond(self, call: ClientCall) -> ClientResult:
-        if isinstance(call, OpenClient):
+    def respond(self, call: ExecutionCall) -> ExecutionCallResult:
+        if isinstance(call, OpenExecutionClient):
             self.is_open = True
             del self.chain[self.final + 1 :]
             return FinalBlock(self.final, self.chain[-1][0])
         if not self.is_open:
-            return ClientError("not open")
+            return ExecutionCallError("not open")
         if isinstance(call, FinalizeBlock):
             assert self.chain[call.number][0] == call.hash
             self.final = call.number
@@ -104,7 +104,7 @@ class Executor:
         self.attester = Attester(identity, GENESIS, engine)
         assert self.attester.client is not None
         self.session = self.attester.client
-        self.call: ClientCall | None = None
+        self.call: ExecutionCall | None = None
 
     def restart(self) -> None:
         engine = self.engine
@@ -113,7 +113,7 @@ class Executor:
     def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[VerdictAttestation]:
         return []
 
-    def run(self, max_calls: int = 1_000, error: ClientError | None = None) -> list[Attestation]:
+    def run(self, max_calls: int = 1_000, error: ExecutionCallError | None = None) -> list[Attestation]:
         """Answer up to `max_calls` calls, and return what the executor signs meanwhile."""
         signed: list[Attestation] = []
         for answered in range(max_calls + 1):
@@ -122,7 +122,7 @@ class Executor:
             if self.call is None or answered == max_calls:
                 break
             call, self.call = self.call, None
-            self.attester.on_client_response(ClientResponded(call, error or self.client.respond(call)))
+            self.attester.on_execution_response(ExecutionClientResponded(call, error or self.client.respond(call)))
         return signed
 
     def vote(self, max_calls: int = 1_000) -> list[VerdictAttestation]:
@@ -148,9 +148,9 @@ class Network(LogHarness):
         unsigned = [self.evm.make(CHAINS[rollup], sender, nonce=nonce) for rollup, sender, nonce in legs]
         unsigned[-1] = structs.replace(unsigned[-1], **last)
         raws = self.evm.bind(*unsigned, valid_until=valid_until) if valid_until else [sign(unsigned[0]).raw]
-        bundle = check_client_transactions(raws, valid_until, GENESIS.item_rules)
+        bundle = check_wrapped_transactions(raws, valid_until, GENESIS.item_rules)
         assert isinstance(bundle, EvmBundle), bundle
-        return make_client_legs(bundle, make_payer(0))
+        return make_wrapper_legs(bundle, make_payer(0))
 
     def make(self, *legs: tuple[RollupId, bytes, int], **options: Any) -> SignedBundle:
         return self.sign(*self.make_legs(*legs, **options))
@@ -227,9 +227,9 @@ def test_A37_errors_give_no_verdict_and_the_executor_recovers() -> None:
     network = Network(gamma := Executor(GAMMA))
     gamma.run()
     network.order(network.make((GAMMA, ALICE, 0)))
-    assert not any(isinstance(each, VerdictAttestation) for each in gamma.run(5, ClientError("down")))
+    assert not any(isinstance(each, VerdictAttestation) for each in gamma.run(5, ExecutionCallError("down")))
     network.add()
-    assert gamma.run(5, ClientError("down")) == []
+    assert gamma.run(5, ExecutionCallError("down")) == []
     assert gamma.attester.get_status().client_error == "down"
     assert [verdict.verdict for verdict in gamma.vote()] == [Verdict.YES]
     assert gamma.attester.get_status().client_error is None
@@ -328,7 +328,9 @@ def test_A38_random_delays_errors_and_restarts_keep_bundles_atomic(seed: int) ->
                 member.client = NonceClient()
             if 0.05 < fault < 0.13:
                 member.restart()
-            for each in member.run(randomness.randrange(12), ClientError("down") if 0.13 < fault < 0.2 else None):
+            for each in member.run(
+                randomness.randrange(12), ExecutionCallError("down") if 0.13 < fault < 0.2 else None
+            ):
                 due[each.digest] = each
                 if isinstance(each, VerdictAttestation):
                     assert signed.setdefault((each.rollup, each.bundle_id, each.assumption), each) == each

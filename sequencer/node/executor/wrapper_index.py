@@ -1,4 +1,4 @@
-"""Find the decided envelope of a bundle or plain transaction in the log, whichever gateway sent it (A39).
+"""Find the decided wrapper of a bundle or plain transaction in the log, whichever gateway sent it (A39).
 
 A gateway knows its own submissions only in memory. This index lets every executor of a rollup report an outcome after
 that gateway has failed or restarted.
@@ -27,16 +27,16 @@ RESTORED_HEIGHTS = 1_024
 
 @dataclass(slots=True)
 class Record:
-    """The envelope of a bundle or plain transaction."""
+    """The wrapper of a bundle or plain transaction."""
 
     legs: tuple[tuple[int, bytes], ...]
     """The chain id and hash of each transaction."""
     payer: Address
-    envelope_id: Digest = b""
+    wrapper_id: Digest = b""
 
 
-class EnvelopeIndex:
-    """Follows the stored blocks. A bundle's committed envelope takes precedence, and otherwise its latest one."""
+class WrapperIndex:
+    """Follows the stored blocks. A bundle's committed wrapper takes precedence, and otherwise its latest one."""
 
     def __init__(self, rollup: RollupId, replica: Replica, backend: RpcBackend) -> None:
         self.height: Height = max(0, replica.engine.height - RESTORED_HEIGHTS)
@@ -47,7 +47,7 @@ class EnvelopeIndex:
         self._records: dict[Digest, tuple[Record, Status]] = {}
 
     def get(self, bundle_hash: Digest) -> tuple[Record, Status] | tuple[None, None]:
-        """Return the envelope and its outcome, if the bundle was decided recently."""
+        """Return the wrapper and its outcome, if the bundle was decided recently."""
         return self._records.get(bundle_hash) or (None, None)
 
     async def run(self) -> None:
@@ -81,13 +81,13 @@ class EnvelopeIndex:
     def _add(self, item: bytes, decision: Decision) -> None:
         if peek_bundle_header(item) is None:
             return
-        envelope, genesis = decode(item, SignedBundle, "item").bundle, self._backend.genesis
-        # An admitted envelope has passed the checks of A36, so each leg is one transaction.
-        legs = tuple((genesis.get_rollup(leg.rollup).chain_id, keccak(leg.entries[0])) for leg in envelope.legs)
+        wrapper, genesis = decode(item, SignedBundle, "item").bundle, self._backend.genesis
+        # An admitted wrapper has passed the checks of A36, so each leg is one transaction.
+        legs = tuple((genesis.get_rollup(leg.rollup).chain_id, keccak(leg.entries[0])) for leg in wrapper.legs)
         hashes = [transaction_hash for _, transaction_hash in legs]
-        bundle_hash = compute_evm_bundle_id(hashes) if envelope.legs[0].conditions else hashes[0]
+        bundle_hash = compute_evm_bundle_id(hashes) if wrapper.legs[0].conditions else hashes[0]
         if self.get(bundle_hash)[1] is not Status.COMMIT:
             self._records.pop(bundle_hash, None)
-            self._records[bundle_hash] = Record(legs, envelope.payer, decision.item_id), decision.status
+            self._records[bundle_hash] = Record(legs, wrapper.payer, decision.item_id), decision.status
             if len(self._records) > MAX_RECORDS:
                 del self._records[next(iter(self._records))]

@@ -1,7 +1,7 @@
 """Bundles of Ethereum transactions for rollups that an execution client runs, and their stateless checks (A36).
 
 Validators cannot see these rollups' nonces or balances. The transactions therefore travel in an ordinary `Bundle`, the
-envelope, whose payer is usually a gateway. Each leg has one transaction as its only entry.
+wrapper, whose payer is usually a gateway. Each leg has one transaction as its only entry.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ BLOCK_OUTPUTS = tuple(f"block_{index}" for index in range(8))
 MAX_VALID_UNTIL = U64_MAX // 1_000 - 1
 
 
-def make_client_legs(bundle: EvmBundle, signer: Address) -> tuple[Leg, ...]:
-    """Return the legs of the envelope. `bundle.terms.valid_until` must be at most `MAX_VALID_UNTIL`."""
+def make_wrapper_legs(bundle: EvmBundle, signer: Address) -> tuple[Leg, ...]:
+    """Return the legs of the wrapper. `bundle.terms.valid_until` must be at most `MAX_VALID_UNTIL`."""
     conditions = () if bundle.is_plain else (TimeWindow(0, bundle.terms.valid_until * 1_000 + 999),)
     legs = zip(bundle.rollups, bundle.transactions, strict=True)
     return tuple(Leg(rollup, signer, conditions, (), None, (transaction.raw,)) for rollup, transaction in legs)
 
 
-def check_client_transactions(raws: Sequence[bytes], valid_until: int, rules: ItemRules) -> EvmBundle | Rejection:
+def check_wrapped_transactions(raws: Sequence[bytes], valid_until: int, rules: ItemRules) -> EvmBundle | Rejection:
     """Apply A29 and A30 to signed transactions for client rollups. `valid_until` is 0 for a plain transaction."""
     if valid_until > MAX_VALID_UNTIL:
         return Rejection(Reason.MALFORMED, "item.body.valid_until", f"must be at most {MAX_VALID_UNTIL}")
@@ -44,17 +44,17 @@ def check_client_transactions(raws: Sequence[bytes], valid_until: int, rules: It
     return bundle if isinstance(bundle, Rejection) else check_binding(bundle, rules.chain_id) or bundle
 
 
-def read_client_transactions(envelope: Bundle, rules: ItemRules) -> EvmBundle | Rejection:
-    """Return the transactions of an envelope, or a rejection unless `make_client_legs` gives exactly its legs."""
+def unwrap_transactions(wrapper: Bundle, rules: ItemRules) -> EvmBundle | Rejection:
+    """Return the transactions of a wrapper, or a rejection unless `make_wrapper_legs` gives exactly its legs."""
     detail = "must each hold one Ethereum transaction for an execution client; send them with seq_sendRawBundle"
     malformed = Rejection(Reason.MALFORMED, "item.body.legs", detail)
-    if any(len(leg.entries) != 1 for leg in envelope.legs):
+    if any(len(leg.entries) != 1 for leg in wrapper.legs):
         return malformed
-    windows = [each.high_ms // 1_000 for each in envelope.legs[0].conditions if isinstance(each, TimeWindow)]
-    bundle = check_client_transactions([leg.entries[0] for leg in envelope.legs], max(windows, default=0), rules)
+    windows = [each.high_ms // 1_000 for each in wrapper.legs[0].conditions if isinstance(each, TimeWindow)]
+    bundle = check_wrapped_transactions([leg.entries[0] for leg in wrapper.legs], max(windows, default=0), rules)
     return (
         bundle
-        if isinstance(bundle, Rejection) or make_client_legs(bundle, envelope.payer) == envelope.legs
+        if isinstance(bundle, Rejection) or make_wrapper_legs(bundle, wrapper.payer) == wrapper.legs
         else malformed
     )
 

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from sequencer.node.peers.inbox import MAX_INBOX_BYTES, MAX_INBOX_EVENTS, OLDEST_FIRST_INTERVAL, Inbox
+from sequencer.node.peers.event_queue import (
+    MAX_QUEUED_EVENT_BYTES,
+    MAX_QUEUED_EVENTS,
+    OLDEST_FIRST_INTERVAL,
+    EventQueue,
+)
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived, PeerDisconnected
 from sequencer.protocol.host.peer_messages import Have
@@ -13,11 +18,11 @@ BATCH = MessageReceived(1, Batch(BatchHeader(0, 1, 1, bytes(32), bytes(32), SIZE
 SUBMISSION = ItemsSubmitted(1, (b"x",))
 
 
-def fill(*events: Event) -> Inbox:
-    inbox = Inbox()
+def fill(*events: Event) -> EventQueue:
+    event_queue = EventQueue()
     for event in events:
-        inbox.put_nowait(event)
-    return inbox
+        event_queue.put_nowait(event)
+    return event_queue
 
 
 def test_control_messages_precede_batches_which_precede_submissions() -> None:
@@ -29,16 +34,20 @@ def test_disconnection_does_not_overtake_a_batch() -> None:
 
 
 def test_control_flood_does_not_starve_a_submission() -> None:
-    inbox = fill(SUBMISSION, *[CONTROL] * 100)
-    assert SUBMISSION in [inbox.pop() for _ in range(OLDEST_FIRST_INTERVAL)]
+    event_queue = fill(SUBMISSION, *[CONTROL] * 100)
+    assert SUBMISSION in [event_queue.pop() for _ in range(OLDEST_FIRST_INTERVAL)]
 
 
-def test_batches_fill_the_inbox_by_size() -> None:
-    inbox = fill(*[BATCH] * (MAX_INBOX_BYTES // SIZE))
-    assert inbox.has_capacity(is_bulk=False)
-    assert (inbox.has_capacity(is_bulk=True), inbox.pop(), inbox.has_capacity(is_bulk=True)) == (False, BATCH, True)
+def test_batches_fill_the_queue_by_size() -> None:
+    event_queue = fill(*[BATCH] * (MAX_QUEUED_EVENT_BYTES // SIZE))
+    assert event_queue.has_capacity(is_bulk=False)
+    assert (event_queue.has_capacity(is_bulk=True), event_queue.pop(), event_queue.has_capacity(is_bulk=True)) == (
+        False,
+        BATCH,
+        True,
+    )
 
 
 def test_excess_gossip_is_dropped_without_pausing_the_network() -> None:
-    inbox = fill(*[ItemsGossiped((b"x",))] * (MAX_INBOX_EVENTS + 1))
-    assert (len(inbox), inbox.has_capacity(is_bulk=True)) == (MAX_INBOX_EVENTS, True)
+    event_queue = fill(*[ItemsGossiped((b"x",))] * (MAX_QUEUED_EVENTS + 1))
+    assert (len(event_queue), event_queue.has_capacity(is_bulk=True)) == (MAX_QUEUED_EVENTS, True)

@@ -21,9 +21,9 @@ from sequencer.protocol.host.events import (
     estimate_bulk_bytes,
 )
 
-MAX_INBOX_EVENTS = 256
+MAX_QUEUED_EVENTS = 256
 """The number of events of one priority at which their producers must wait."""
-MAX_INBOX_BYTES = 16 << 20
+MAX_QUEUED_EVENT_BYTES = 16 << 20
 """The same for the size of their payloads."""
 OLDEST_FIRST_INTERVAL = 8
 """One in this many events is taken in arrival order, so that a flood of votes cannot starve the other events."""
@@ -49,7 +49,7 @@ def _classify(event: Event) -> tuple[_Priority, int]:
     return _Priority.DATA if size else _Priority.CONTROL, size
 
 
-class Inbox:
+class EventQueue:
     """A priority queue with many producers and one consumer."""
 
     def __init__(self) -> None:
@@ -70,10 +70,10 @@ class Inbox:
         return not (self._is_full(_Priority.CONTROL) or (is_bulk and self._is_full(_Priority.DATA)))
 
     def _is_full(self, priority: _Priority) -> bool:
-        return len(self._queues[priority]) >= MAX_INBOX_EVENTS or self._bytes[priority] >= MAX_INBOX_BYTES
+        return len(self._queues[priority]) >= MAX_QUEUED_EVENTS or self._bytes[priority] >= MAX_QUEUED_EVENT_BYTES
 
     def put_nowait(self, event: Event) -> None:
-        """Queue an event even if the inbox is full, except that excess gossip is dropped."""
+        """Queue an event even if the queue is full, except that excess gossip is dropped."""
         priority, size = _classify(event)
         if isinstance(event, ItemsGossiped) and self._is_full(priority):
             return

@@ -20,7 +20,7 @@ def make_marker_key(recipient: str, bit: int) -> str:
     return f"{recipient}/{bit}"
 
 
-class ClientStateReader:
+class AnvilStateReader:
     """Reads one rollup from any of its executors. Addresses are in lower-case hex."""
 
     def __init__(self, senders: Collection[str]) -> None:

@@ -10,17 +10,17 @@ from __future__ import annotations
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.events import ClientResponded
+from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
     MAX_TENTATIVE_BLOCKS,
     BlockResult,
     BuiltBlock,
-    ClientCall,
-    ClientError,
     ExecuteBlock,
+    ExecutionCall,
+    ExecutionCallError,
     FinalBlock,
     FinalizeBlock,
-    OpenClient,
+    OpenExecutionClient,
 )
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
@@ -29,7 +29,7 @@ from sequencer.vm.client import ClientBlock, ClientVM, read_block, read_block_ha
 from sequencer.vm.interface import VM
 
 
-class ClientSession:
+class ExecutionSession:
     """Chooses the calls to the execution client of one rollup, and tracks the client's chain."""
 
     def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
@@ -41,7 +41,7 @@ class ClientSession:
         """The client's last final block, or None while no session is open."""
         self._tentative: list[BuiltBlock] = []
         """The client's blocks above it."""
-        self._call: ClientCall | None = None
+        self._call: ExecutionCall | None = None
         self._called_bundle: Digest | None = None
         """The undecided bundle whose result the call in flight asks for."""
         self._missing: tuple[Digest, list[ExecuteBlock]] | None = None
@@ -89,12 +89,12 @@ class ClientSession:
         """Note the result that a speculation pass over this scratch VM lacked."""
         self._missing = vm.missing if isinstance(vm, ClientVM) else None
 
-    def on_response(self, response: ClientResponded) -> None:
+    def on_response(self, response: ExecutionClientResponded) -> None:
         """Process the result of the call in flight, or an error that arrived while there was none."""
         if response.call != self._call:
             return  # The error crossed a call, which will fail too if the client is still broken.
         call, result, self._call = response.call, response.result, None
-        if isinstance(result, ClientError):
+        if isinstance(result, ExecutionCallError):
             self._final, self._tentative, self.error = None, [], result.message
         elif isinstance(result, FinalBlock):
             finalized = result.number - self._final.number if self._final else 0
@@ -119,7 +119,7 @@ class ClientSession:
             if block.call == call and (offence := _find_offence(block, result)):
                 self._engine.freeze(self._rollup, Dispute(block.certificate_file, offence))
 
-    def poll(self) -> ClientCall | None:
+    def poll(self) -> ExecutionCall | None:
         """Return the next call, if one is due and none is in flight."""
         if self._call is not None or self._engine.is_frozen(self._rollup):
             return None
@@ -127,10 +127,10 @@ class ClientSession:
         self._call = self._choose_call()
         return self._call
 
-    def _choose_call(self) -> ClientCall | None:
+    def _choose_call(self) -> ExecutionCall | None:
         final, head = self._final, read_head_number(self._state)
         if final is None:
-            return OpenClient()
+            return OpenExecutionClient()
         if final.number > head:
             return None  # This node has lost recent blocks, and will download them again.
         if self.final_number is None:
@@ -142,9 +142,9 @@ class ClientSession:
         self.error = None
         return self._speculate()
 
-    def _catch_up(self, final: int, head: int) -> ClientCall:
+    def _catch_up(self, final: int, head: int) -> ExecutionCall:
         """Finalize the tentative blocks that were committed, or else execute the next committed block."""
-        call: ClientCall | None = None
+        call: ExecutionCall | None = None
         for number, built in zip(range(final + 1, head + 1), self._tentative, strict=False):
             if _find_offence(read_block(self._state, number), built):
                 break
