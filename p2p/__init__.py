@@ -11,6 +11,6 @@ A validator runs three libp2p hosts, each with one channel: `votes` and `data` c
     │   └── session               the messages of one channel over one connection
     └── gossip, gossip_topic      validation and queues of gossip on the open host
 
-`libp2p_adapter` provides handshakes, protocol negotiation and gossipsub. It is the only module that imports libp2p.
+`py_libp2p` provides handshakes, protocol negotiation and gossipsub. It is the only package that imports libp2p.
 `protocols` holds the wire constants. specs/p2p.md specifies the protocol and lists the workarounds for py-libp2p 0.8.
 """

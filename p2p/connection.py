@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from p2p.errors import ConnectionLost
-from p2p.libp2p_adapter import select_protocol
+from p2p.py_libp2p.handshake import select_protocol
 from p2p.yamux import CloseReason, Muxer, Stream
 
 MAX_PENDING_STREAMS: Final = 2

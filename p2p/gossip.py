@@ -19,13 +19,13 @@ from p2p.connection import Connection
 from p2p.errors import ConnectionLost
 from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
-from p2p.libp2p_adapter import Gossipsub, HardenedRouter, Packet, SignedMessage
 from p2p.network import EventHandler, GossipArrived, NetworkConfig, RemotePeer, ValidationResult
 from p2p.protocols import (
     GOSSIP_FORWARDER_BURST_BYTES,
     GOSSIP_FORWARDER_BYTES_PER_SECOND,
     MAX_GOSSIP_BYTES,
 )
+from p2p.py_libp2p.gossipsub import Gossipsub, HardenedRouter, Packet, SignedMessage
 from p2p.work_budget import MIN_PAUSE_SECONDS, Quota, WorkBudget, measure_cpu
 from p2p.yamux import WAKEUP_SECONDS, Muxer
 

@@ -22,9 +22,9 @@ from p2p.addresses import HostPort, parse_address
 from p2p.connection import Connection
 from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
-from p2p.libp2p_adapter import Libp2pHost
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import MAX_HANDSHAKES, ChannelName, get_protocol_id
+from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.rate_limit import get_address_group
 from p2p.sockets import describe_socket_error, open_listeners, serve_listeners
 from p2p.work_budget import Quota, WorkBudget

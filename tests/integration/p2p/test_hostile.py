@@ -26,7 +26,6 @@ from trio.testing import wait_all_tasks_blocked
 from p2p import gossip
 from p2p.connection import Connection
 from p2p.errors import ConnectionLost
-from p2p.libp2p_adapter import MAX_HANDSHAKE_BYTES, MAX_PACKET_PARTS
 from p2p.limits import PeerLimits
 from p2p.network import GossipArrived, PeerUp
 from p2p.protocols import (
@@ -35,6 +34,8 @@ from p2p.protocols import (
     GOSSIP_ORIGIN_BURST_BYTES,
     get_gossip_topic,
 )
+from p2p.py_libp2p.gossipsub import MAX_PACKET_PARTS
+from p2p.py_libp2p.handshake import MAX_HANDSHAKE_BYTES
 from tests.support.p2p_cluster import (
     NETWORK_ID,
     SEEDS,

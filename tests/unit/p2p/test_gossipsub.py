@@ -10,8 +10,8 @@ from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.rpc_queue import RpcQueue
 from trio.testing import wait_all_tasks_blocked
 
-from p2p.libp2p_adapter import MAX_IHAVE_IDS, HardenedRouter, PeerQueue
 from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE_BYTES
+from p2p.py_libp2p.gossipsub import MAX_IHAVE_IDS, HardenedRouter, PeerQueue
 
 UNTRUSTED = ID(b"untrusted")
 
