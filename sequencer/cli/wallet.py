@@ -47,9 +47,10 @@ from sequencer.sdk.builder import (
     make_unique,
     sign_bundle,
 )
-from sequencer.sdk.client import POLL_SECONDS, Client
+from sequencer.sdk.client import Client
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, NotFinalError, ResponseError, UnreachableError
+from sequencer.sdk.submission import POLL_SECONDS
 from sequencer.sdk.transport import Backoff
 from sequencer.testing.devnet.ready import get_discovery_path
 from sequencer.vm.builtin.transfer import ADDRESS_POSITIONS

@@ -19,7 +19,6 @@ import anyio
 from sequencer.api import methods
 from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import to_json
-from sequencer.api.errors import ErrorCode
 from sequencer.api.results import (
     DROPPED_STATUSES,
     AccountResponse,
@@ -34,32 +33,24 @@ from sequencer.api.results import (
     SubmissionResponse,
     TransactionStatus,
 )
-from sequencer.api.transactions import RawTransaction, make_transaction_object, read_rollup
+from sequencer.api.transactions import RawTransaction, make_transaction_object
 from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
-from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
-from sequencer.protocol.items.attestation import VerdictAttestation
 from sequencer.protocol.items.bundle import MAX_CHANNEL, Bundle
 from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
     EvidenceSummary,
     FileVerifier,
     LightClient,
     TrustedEpoch,
-    VerifiedAbsence,
     VerifiedCertificate,
     VerifiedFile,
-    VerifiedInclusion,
-    VerifiedList,
-    VerifiedMessage,
     VerifiedReceipt,
-    VerifiedSolvency,
     VerifiedState,
     verify_certificate,
     verify_evidence,
@@ -78,26 +69,21 @@ from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bund
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
 from sequencer.sdk.errors import (
-    DEADLINE,
-    DecryptionError,
     DroppedError,
     NotFinalError,
-    RejectedError,
     ResponseError,
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Backoff, Endpoint, Params, RpcCaller
+from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
+from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
 ANCHOR_POLL_SECONDS = 1.0
-POLL_SECONDS = 0.05
 DEFAULT_WAIT_SECONDS = 30.0
-LOSS_EVIDENCE_BLOCKS = 2
-"""How many further blocks must be certified without an overdue transaction before it is resent."""
 _Verified = TypeVar("_Verified", bound=VerifiedFile)
-_STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
 
 
 class Client(RpcCaller):
@@ -264,7 +250,7 @@ class Client(RpcCaller):
 
     async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
         proven = await self.verify(verify, (await self.request(methods.GET_PROOF, request)).proof)
-        _check_matches_request(proven, request, self.genesis)
+        check_matches_request(proven, request, self.genesis)
         if isinstance(proven, VerifiedState) and getattr(request, "height", None) is None:
             self.light.check_current(proven, get_time_ms(), self.max_age_seconds)
         return proven
@@ -409,7 +395,7 @@ class Client(RpcCaller):
             item = await sign(account := await self.get_account(payer))
             if isinstance(item, EncryptedItem):
                 item.check_funds(account)
-            submission = _Submission(self, item, seconds)
+            submission = Submission(self, item, seconds)
             await submission.start()
         return await submission.finish()
 
@@ -467,7 +453,7 @@ class Client(RpcCaller):
         if payer is not None:
             item = await self.encrypt(signed, payer)
             item.check_funds(await self.get_account(payer.address))
-        submission = _Submission(self, item, seconds)
+        submission = Submission(self, item, seconds)
         await submission.start()
         return await submission.finish()
 
@@ -483,12 +469,12 @@ class Client(RpcCaller):
                 with anyio.move_on_after(self.failover_seconds):
                     return await self._poll_receipt(bundle_id)
                 self.switch_endpoint()
-        raise _make_timeout(bundle_id, seconds)
+        raise make_timeout(bundle_id, seconds)
 
     async def wait_for_plaintext(self, item: EncryptedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Like `wait_for_final` for the plaintext of a submitted encrypted bundle. May raise `DecryptionError`."""
         deadline = anyio.current_time() + seconds
-        return await _follow_plaintext(self, await self.wait_for_final(item.signed.id, seconds), item, deadline)
+        return await follow_plaintext(self, await self.wait_for_final(item.signed.id, seconds), item, deadline)
 
     async def get_bridge_status(self) -> BridgeStatusResponse:
         """Return the node's unverified report on deposits and checkpoints. The network must have an L1."""
@@ -572,188 +558,3 @@ class Client(RpcCaller):
         A name that is not a data rollup raises `LocalError`.
         """
         return self.follow_final(start, self.genesis.get_data_rollup(rollup).id)
-
-
-def _check_matches_request(proven: VerifiedFile, request: methods.ProofParams, genesis: Genesis) -> None:
-    """Raise `VerificationError` if a valid proof differs from the request in its kind, rollup, key, id or height."""
-    rollup = read_rollup(request.rollup, genesis, allow_system=True) if hasattr(request, "rollup") else SYSTEM_NAMESPACE
-    match request, proven:
-        case methods.StateProofParams(key=key), VerifiedState() as state:
-            matches = {"rollup": state.namespace == rollup, "key": state.key == key}
-        case methods.SequenceProofParams(address, channel), VerifiedState() as state:
-            matches = {"rollup": state.namespace == rollup, "key": state.key == make_sequence_key(address, channel)}
-        case methods.FeeBalanceProofParams(address), VerifiedState() as state:
-            matches = {"rollup": state.namespace == rollup, "key": state.key == make_fee_balance_key(address)}
-        case methods.OutcomeProofParams(item_id), VerifiedReceipt() as receipt:
-            matches = {"id": item_id in (receipt.bundle_id, *get_transaction_hashes(receipt, genesis))}
-        case methods.InclusionProofParams(item_id), VerifiedInclusion() as inclusion:
-            matches = {"id": item_id in (inclusion.item_id, *get_transaction_hashes(inclusion, genesis))}
-        case methods.ListProofParams(), VerifiedList(namespace=namespace):
-            matches = {"rollup": namespace == rollup}
-        case methods.ListProofParams(), VerifiedAbsence(namespaces=namespaces):
-            matches = {"rollup": rollup in namespaces}
-        case methods.MessageProofParams(id=item_id), VerifiedMessage(message=message):
-            matches = {"rollup": message.source == rollup, "id": message.id == item_id}
-        case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictAttestation() as verdict):
-            matches = {"rollup": verdict.rollup == rollup, "id": verdict.bundle_id == item_id}
-        case methods.SolvencyProofParams(address, asset, epoch), VerifiedSolvency() as solvency:
-            matches = {"address": solvency.account == address, "asset": solvency.asset == asset}
-            matches["epoch"] = epoch in (None, solvency.epoch)
-        case _:
-            matches = {"kind": False}
-    if (height := getattr(request, "height", None)) is not None:
-        matches["height"] = getattr(proven, "height", None) == height
-    for field, is_match in matches.items():
-        if not is_match:
-            raise VerificationError(f"the proof is not for the requested {field}", check=f"request.{field}")
-
-
-def _make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
-    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final")
-
-
-async def _follow_plaintext(
-    client: Client, encrypted: VerifiedReceipt, item: EncryptedItem, deadline: float
-) -> VerifiedReceipt:
-    """Return the plaintext's receipt. Its id can confirm a guess, so it needs proof that the order is final first."""
-    if encrypted.status is not Status.COMMIT:
-        raise DecryptionError(encrypted)
-    with anyio.CancelScope(deadline=deadline):
-        return await client.wait_for_final(item.plaintext.id, math.inf)
-    raise NotFinalError(item.plaintext.id, "was decrypted and admitted, but its outcome is not proven yet")
-
-
-class _Submission:
-    """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
-
-    def __init__(self, client: Client, item: SignedBundle | EncryptedItem, seconds: float) -> None:
-        self.is_exposed = False
-        """Whether a node may have the transaction. A rejection then proves nothing, as that copy can still commit."""
-        self._client = client
-        self._item = item
-        self._signed = item.signed if isinstance(item, EncryptedItem) else item
-        self._seconds = seconds
-        self._deadline = anyio.current_time() + seconds
-        self._endpoint = client.endpoint
-        self._backoff = Backoff()
-        self._has_given_up: dict[Endpoint, bool] = {}
-        """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
-
-    async def start(self) -> None:
-        """Hand the transaction to its first node, or raise `RejectedError`."""
-        self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
-        with anyio.CancelScope(deadline=self._deadline):
-            await self.submit()
-        if not self.is_exposed:
-            message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
-            raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
-
-    async def finish(self) -> VerifiedReceipt:
-        """Wait for the receipt, and resend the transaction whenever it is lost."""
-        receipt = await self._wait()
-        if isinstance(self._item, EncryptedItem):
-            return await _follow_plaintext(self._client, receipt, self._item, self._deadline)
-        return receipt
-
-    async def _wait(self) -> VerifiedReceipt:
-        with anyio.CancelScope(deadline=self._deadline):
-            await anyio.lowlevel.checkpoint()
-            while (receipt := await self.wait_unless_lost()) is None:
-                await self.submit()
-            return receipt
-        raise _make_timeout(self._signed.id, self._seconds)
-
-    def _on_dropped(self, status: str, detail: str | None) -> None:
-        """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
-        self._has_given_up[self._endpoint] = True
-        if all(map(self._has_given_up.get, self._client.endpoints)):
-            raise DroppedError(self._signed.id, status, detail)
-        self._fail_over()
-
-    def _fail_over(self) -> None:
-        if self._client.endpoint is self._endpoint:  # A concurrent call may have switched already.
-            self._client.switch_endpoint()
-        self._endpoint = self._client.endpoint
-
-    async def submit(self) -> None:
-        """Send the transaction until a node has it or may have it."""
-        parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
-        unreachable: set[Endpoint] = set()
-        failover_at = anyio.current_time() + self._client.failover_seconds
-        while True:
-            hint_ms = 0
-            was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
-            try:
-                with anyio.move_on_after(self._client.failover_seconds):
-                    await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
-                self._has_given_up[self._endpoint] = False
-                return
-            except RejectedError as error:
-                if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
-                    return
-                if not was_exposed:
-                    raise
-                if error.reason not in _STATUS_BY_REJECTION:
-                    return
-                self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
-            except UnreachableError as error:
-                self.is_exposed = was_exposed or error.check != "connect"
-                self._has_given_up.setdefault(self._endpoint, error.check == "connect")
-                unreachable.add(self._endpoint)
-                if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
-                    raise
-                self._fail_over()
-            except DecodeError:
-                self._fail_over()
-            except ResponseError as error:
-                has_failed = error.code == ErrorCode.INTERNAL_ERROR
-                if not (error.is_retryable or has_failed or was_exposed):
-                    raise
-                hint_ms = error.retry_after_ms
-                is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
-                self.is_exposed = was_exposed or not is_discarded
-                if has_failed or anyio.current_time() >= failover_at:
-                    failover_at = anyio.current_time() + self._client.failover_seconds
-                    self._fail_over()
-            await anyio.sleep(self._backoff.next_delay(hint_ms))
-
-    async def wait_unless_lost(self) -> VerifiedReceipt | None:
-        """Return the verified receipt, or None on evidence of loss.
-
-        Once the transaction is overdue, the nodes are polled in turn, because the first may be cut off from the chain.
-        """
-        holder, is_overdue = self._endpoint, False
-        heights: dict[Endpoint, Height] = {}
-        while True:
-            try:
-                with anyio.move_on_after(self._client.failover_seconds):
-                    return await self._poll(heights if is_overdue else None)
-            except (VerificationError, DecodeError, UnreachableError, ResponseError):
-                await anyio.sleep(self._backoff.next_delay())
-                if self._endpoint is holder:
-                    self._fail_over()
-                    return None
-            is_overdue = True
-            self._fail_over()
-
-    async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
-        """Poll one node. Given each node's first observed height, return None once the chain has advanced from it."""
-        endpoint, bundle_id = self._endpoint, self._signed.id
-        while True:
-            try:
-                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
-                if receipt.proof is not None:
-                    return await self._client.verify_receipt(receipt.proof, bundle_id)
-                if receipt.status in DROPPED_STATUSES:
-                    self._on_dropped(receipt.status, receipt.reason)
-                    await anyio.sleep(self._backoff.next_delay())
-                    return None
-                if heights is not None and receipt.height is None:
-                    height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
-                    if height >= heights.setdefault(endpoint, height) + LOSS_EVIDENCE_BLOCKS:
-                        return None
-            except ResponseError as error:
-                if not error.is_retryable:
-                    raise
-                await anyio.sleep(self._backoff.next_delay(error.retry_after_ms))
-            await anyio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())

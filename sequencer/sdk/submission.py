@@ -1,0 +1,211 @@
+"""Send one transaction until it is final, and resend it only on evidence that it was lost."""
+
+from __future__ import annotations
+
+import math
+from typing import Protocol
+
+import anyio
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results import (
+    DROPPED_STATUSES,
+)
+from sequencer.api.transactions import RawTransaction
+from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import (
+    LightClient,
+    VerifiedReceipt,
+)
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.sdk.encryption import EncryptedItem
+from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.errors import (
+    DEADLINE,
+    DecryptionError,
+    DroppedError,
+    NotFinalError,
+    RejectedError,
+    ResponseError,
+    UnreachableError,
+)
+from sequencer.sdk.transport import Backoff, Endpoint
+
+POLL_SECONDS = 0.05
+LOSS_EVIDENCE_BLOCKS = 2
+"""How many further blocks must be certified without an overdue transaction before it is resent."""
+_STATUS_BY_REJECTION = {"SEQUENCE_USED": "replaced", "EXPIRED": "expired", "UNFUNDED": "inadmissible"}
+
+
+class FailoverClient(Protocol):
+    """The part of `Client` that a submission uses. `Client` documents the members."""
+
+    endpoints: list[Endpoint]
+    failover_seconds: float
+
+    @property
+    def endpoint(self) -> Endpoint: ...
+
+    @property
+    def light(self) -> LightClient: ...
+
+    def switch_endpoint(self) -> None: ...
+
+    async def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt: ...
+
+    async def wait_for_final(self, bundle_id: Digest, seconds: float) -> VerifiedReceipt: ...
+
+
+def make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
+    """Return the error for a transaction that is not final after `seconds`."""
+    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final")
+
+
+async def follow_plaintext(
+    client: FailoverClient, encrypted: VerifiedReceipt, item: EncryptedItem, deadline: float
+) -> VerifiedReceipt:
+    """Return the plaintext's receipt. Its id can confirm a guess, so it needs proof that the order is final first."""
+    if encrypted.status is not Status.COMMIT:
+        raise DecryptionError(encrypted)
+    with anyio.CancelScope(deadline=deadline):
+        return await client.wait_for_final(item.plaintext.id, math.inf)
+    raise NotFinalError(item.plaintext.id, "was decrypted and admitted, but its outcome is not proven yet")
+
+
+class Submission:
+    """The attempts of one `Client.send_and_wait`. It calls nodes directly, because it must notice every failure."""
+
+    def __init__(self, client: FailoverClient, item: SignedBundle | EncryptedItem, seconds: float) -> None:
+        self.is_exposed = False
+        """Whether a node may have the transaction. A rejection then proves nothing, as that copy can still commit."""
+        self._client = client
+        self._item = item
+        self._signed = item.signed if isinstance(item, EncryptedItem) else item
+        self._seconds = seconds
+        self._deadline = anyio.current_time() + seconds
+        self._endpoint = client.endpoint
+        self._backoff = Backoff()
+        self._has_given_up: dict[Endpoint, bool] = {}
+        """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
+
+    async def start(self) -> None:
+        """Hand the transaction to its first node, or raise `RejectedError`."""
+        self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
+        with anyio.CancelScope(deadline=self._deadline):
+            await self.submit()
+        if not self.is_exposed:
+            message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
+            raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
+
+    async def finish(self) -> VerifiedReceipt:
+        """Wait for the receipt, and resend the transaction whenever it is lost."""
+        receipt = await self._wait()
+        if isinstance(self._item, EncryptedItem):
+            return await follow_plaintext(self._client, receipt, self._item, self._deadline)
+        return receipt
+
+    async def _wait(self) -> VerifiedReceipt:
+        with anyio.CancelScope(deadline=self._deadline):
+            await anyio.lowlevel.checkpoint()
+            while (receipt := await self.wait_unless_lost()) is None:
+                await self.submit()
+            return receipt
+        raise make_timeout(self._signed.id, self._seconds)
+
+    def _on_dropped(self, status: str, detail: str | None) -> None:
+        """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
+        self._has_given_up[self._endpoint] = True
+        if all(map(self._has_given_up.get, self._client.endpoints)):
+            raise DroppedError(self._signed.id, status, detail)
+        self._fail_over()
+
+    def _fail_over(self) -> None:
+        if self._client.endpoint is self._endpoint:  # A concurrent call may have switched already.
+            self._client.switch_endpoint()
+        self._endpoint = self._client.endpoint
+
+    async def submit(self) -> None:
+        """Send the transaction until a node has it or may have it."""
+        parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
+        unreachable: set[Endpoint] = set()
+        failover_at = anyio.current_time() + self._client.failover_seconds
+        while True:
+            hint_ms = 0
+            was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
+            try:
+                with anyio.move_on_after(self._client.failover_seconds):
+                    await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
+                self._has_given_up[self._endpoint] = False
+                return
+            except RejectedError as error:
+                if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
+                    return
+                if not was_exposed:
+                    raise
+                if error.reason not in _STATUS_BY_REJECTION:
+                    return
+                self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
+            except UnreachableError as error:
+                self.is_exposed = was_exposed or error.check != "connect"
+                self._has_given_up.setdefault(self._endpoint, error.check == "connect")
+                unreachable.add(self._endpoint)
+                if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
+                    raise
+                self._fail_over()
+            except DecodeError:
+                self._fail_over()
+            except ResponseError as error:
+                has_failed = error.code == ErrorCode.INTERNAL_ERROR
+                if not (error.is_retryable or has_failed or was_exposed):
+                    raise
+                hint_ms = error.retry_after_ms
+                is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
+                self.is_exposed = was_exposed or not is_discarded
+                if has_failed or anyio.current_time() >= failover_at:
+                    failover_at = anyio.current_time() + self._client.failover_seconds
+                    self._fail_over()
+            await anyio.sleep(self._backoff.next_delay(hint_ms))
+
+    async def wait_unless_lost(self) -> VerifiedReceipt | None:
+        """Return the verified receipt, or None on evidence of loss.
+
+        Once the transaction is overdue, the nodes are polled in turn, because the first may be cut off from the chain.
+        """
+        holder, is_overdue = self._endpoint, False
+        heights: dict[Endpoint, Height] = {}
+        while True:
+            try:
+                with anyio.move_on_after(self._client.failover_seconds):
+                    return await self._poll(heights if is_overdue else None)
+            except (VerificationError, DecodeError, UnreachableError, ResponseError):
+                await anyio.sleep(self._backoff.next_delay())
+                if self._endpoint is holder:
+                    self._fail_over()
+                    return None
+            is_overdue = True
+            self._fail_over()
+
+    async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
+        """Poll one node. Given each node's first observed height, return None once the chain has advanced from it."""
+        endpoint, bundle_id = self._endpoint, self._signed.id
+        while True:
+            try:
+                receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
+                if receipt.proof is not None:
+                    return await self._client.verify_receipt(receipt.proof, bundle_id)
+                if receipt.status in DROPPED_STATUSES:
+                    self._on_dropped(receipt.status, receipt.reason)
+                    await anyio.sleep(self._backoff.next_delay())
+                    return None
+                if heights is not None and receipt.height is None:
+                    height = (await endpoint.request(methods.STATUS, methods.NoParams())).certified_height
+                    if height >= heights.setdefault(endpoint, height) + LOSS_EVIDENCE_BLOCKS:
+                        return None
+            except ResponseError as error:
+                if not error.is_retryable:
+                    raise
+                await anyio.sleep(self._backoff.next_delay(error.retry_after_ms))
+            await anyio.sleep(POLL_SECONDS if heights is None else self._backoff.next_delay())
