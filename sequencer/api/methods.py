@@ -46,6 +46,8 @@ class Method(Generic[ParamsT, ResultT]):
     result: type[ResultT]
     errors: tuple[ErrorCode, ...] = ()
     """The errors that it can return besides `COMMON_ERRORS`."""
+    is_open_during_alarm: bool = False
+    """Whether a node that has raised the alarm still serves it, so that operators can diagnose and users can exit."""
 
     def read_params(self, value: object) -> ParamsT:
         """Decode named or positional parameters, or raise `DecodeError`."""
@@ -292,13 +294,19 @@ GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(
     "seq_getProof", cast(Any, ProofParams), results.ProofResponse, _STATE_ERRORS
 )
 """Returns a proof file that can be verified offline. `height` defaults to the latest certified one."""
-GET_CLAIMS = Method("seq_getClaims", claims.ClaimsParams, claims.ClaimsResponse, (ErrorCode.NOT_FOUND,))
+GET_CLAIMS = Method(
+    "seq_getClaims", claims.ClaimsParams, claims.ClaimsResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
+)
 """Returns a page of the claims on ether that the L1 contract can pay to an address, each with its path."""
-GET_SOLVENCY = Method("seq_getSolvency", claims.SolvencyParams, claims.SolvencyResponse, (ErrorCode.NOT_FOUND,))
+GET_SOLVENCY = Method(
+    "seq_getSolvency", claims.SolvencyParams, claims.SolvencyResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
+)
 """Returns the supply of each asset and the totals of the claims on it at the end of an epoch."""
-STATUS = Method("seq_status", NoParams, results.StatusResponse)
+STATUS = Method("seq_status", NoParams, results.StatusResponse, is_open_during_alarm=True)
 """Returns the status of the node."""
-VALIDATORS = Method("seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,))
+VALIDATORS = Method(
+    "seq_validators", EpochParams, results.ValidatorsResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
+)
 """Returns the committee of an epoch, by default the current one. The next epoch's is known too."""
 GET_NEXT_COMMITTEE = Method("seq_getNextCommittee", NoParams, results.NextCommitteeResponse, (ErrorCode.NOT_FOUND,))
 """Returns the next epoch's committee with a certified commitment that proves it and names the current one."""
@@ -310,17 +318,17 @@ GET_STAKES = Method("seq_getStakes", StakesParams, results.StakesResponse)
 """Returns the stakes of the validators and candidates, or that of one account."""
 GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[results.SlashingInfo])
 """Returns a page of slashings, oldest first. An empty list marks the end."""
-VOTES = Method("seq_votes", NoParams, list[results.ViewInfo])
+VOTES = Method("seq_votes", NoParams, list[results.ViewInfo], is_open_during_alarm=True)
 """Returns who voted in the latest views, oldest first."""
-ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo])
+ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo], is_open_during_alarm=True)
 """Returns the rollups from the genesis."""
-GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse)
+GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse, is_open_during_alarm=True)
 """Returns the canonical bytes of the genesis."""
-GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceInfo])
+GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceInfo], is_open_during_alarm=True)
 """Returns a page of the node's evidence of misbehaviour, oldest first. An empty list marks the end."""
-SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,))
+SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,), is_open_during_alarm=True)
 """Always fails, and points to the server-sent events at `/events`."""
-NETWORK_ID = Method("seq_networkId", NoParams, Hex32, _OPTIONAL)
+NETWORK_ID = Method("seq_networkId", NoParams, Hex32, _OPTIONAL, is_open_during_alarm=True)
 """Returns the chain id that the binding of a raw bundle covers (A30). It needs an embedded EVM rollup."""
 SEND_RAW_BUNDLE = Method("seq_sendRawBundle", ethereum.BundleParams, ethereum.SentBundle, _RAW_BUNDLE_ERRORS)
 """Submits a bundle of signed Ethereum transactions, which may already be pending. It needs an embedded EVM rollup."""
@@ -332,9 +340,9 @@ GET_RAW_BUNDLE: Method[ethereum.HashParams, ethereum.BundleReport | None] = Meth
     "seq_getRawBundle", ethereum.HashParams, cast(Any, ethereum.BundleReport | None), _OPTIONAL
 )
 """Returns the status of a bundle by its hash or that of a leg, or None. It needs an embedded EVM rollup."""
-DISCOVER = Method("rpc.discover", NoParams, dict[str, Any])
+DISCOVER = Method("rpc.discover", NoParams, dict[str, Any], is_open_during_alarm=True)
 """Returns the OpenRPC document of this endpoint."""
-DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount], _OPTIONAL)
+DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount], _OPTIONAL, is_open_during_alarm=True)
 """Returns the funded accounts with their private keys. Only devnets have this method."""
 DEV_GET_ENTRIES = Method("dev_getEntries", EntriesParams, results.EntriesResponse, (*_OPTIONAL, *_STATE_ERRORS))
 """Returns a page of a rollup's state in key order. Only devnets have this method."""

@@ -44,7 +44,6 @@ from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
-from sequencer.node.rpc.alarm_gate import gate_on_alarm
 from sequencer.node.rpc.evm_backend import NodeEvmBackend
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
@@ -257,21 +256,13 @@ async def _run_services(
         locate=directory.locate,
         get_peer_name=router.get_name,
     )
-    evm = gate_on_alarm(NodeEvmBackend(replica, publisher, store.reader), replica.get_alarm)
+    evm = NodeEvmBackend(replica, publisher, store.reader)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
         with _listening_on("rpc.listen"):
-            rpc_port = await nursery.start(
-                partial(
-                    serve_rpc,
-                    gate_on_alarm(backend, replica.get_alarm),
-                    rpc,
-                    evm=evm,
-                    external=external,
-                    registry=registry,
-                )
-            )
+            serve = partial(serve_rpc, backend, rpc, evm=evm, external=external, registry=registry)
+            rpc_port = await nursery.start(serve)
         for task in (
             router.probe_peers,
             partial(watch_key_sets, home, driver.event_queue.put_nowait, log),

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import replace
 from hashlib import sha256
 
@@ -13,9 +12,9 @@ from sequencer.api.encoding import Amount
 from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StatusResponse
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.execution.engine.history import StateListing, StateReading
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.proofs import build_receipt
-from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord
+from sequencer.node.rpc.backend import NotExecutedError, TransactionRecord
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.node_backend import describe_rollups
 from sequencer.node.runtime.recent_blocks import BlockRecord
@@ -28,7 +27,6 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, Rollup, 
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
-from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import Bundle, Condition, Leg, Operation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
@@ -38,8 +36,6 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.results.claims import EpochClaims
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
-from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.interface import LegFailure
 from tests.support.core.encryption import get_decryption_key
 
 GENESIS_TIME_MS = 1_760_000_000_000
@@ -123,14 +119,6 @@ def make_evidence(genesis: Genesis, view: int, signer: int = 1) -> Evidence:
     return found
 
 
-@contextmanager
-def _reading_history() -> Iterator[None]:
-    try:
-        yield
-    except LocalError as error:
-        raise HeightNotRetainedError(str(error)) from None
-
-
 class InMemoryBackend:
     """Implements `RpcBackend`. Tests produce blocks with `advance`, and set `is_stuck` to make submissions hang."""
 
@@ -146,6 +134,7 @@ class InMemoryBackend:
         self.submissions = 0
         self.oldest_height = 1
         self.is_stuck = False
+        self.alarm: str | None = None
         self._is_devnet = is_devnet
         self._update_count = 0
         self._updated = trio.Event()
@@ -153,6 +142,15 @@ class InMemoryBackend:
     @property
     def genesis(self) -> Genesis:
         return self._genesis
+
+    @property
+    def stored_height(self) -> int:
+        return self.engine.height
+
+    def get_executed_state(self, rollup: int = 0) -> ExecutedState:
+        if rollup and rollup not in self.engine.local_rollups:
+            raise NotExecutedError(self._genesis.get_rollup(rollup))
+        return self.engine
 
     def advance(self, *, is_certified: bool = True) -> BlockRecord:
         """Execute the pending items as the next block and, by default, certify it."""
@@ -274,7 +272,7 @@ class InMemoryBackend:
         record = await self.get_transaction(bundle_id)
         held = [checked for _, checked in self.pending if isinstance(checked, SignedBundle)]
         bundle = next((entry.bundle for entry in held if entry.id == bundle_id), None)
-        trace = BundleTrace(bundle_id, bundle, failures=self.get_failures(bundle_id))
+        trace = BundleTrace(bundle_id, bundle, failures=self.engine.get_failures(bundle_id))
         if record is None or record.height is None or record.result is None:
             return trace
         item = self.items[record.height - 1][record.result.index]
@@ -289,9 +287,6 @@ class InMemoryBackend:
             decision=next((entry for entry in block.decisions if entry.item_id == bundle_id), None),
             roots=block.exec_entries[1:],
         )
-
-    def get_failures(self, bundle_id: bytes) -> tuple[LegFailure, ...]:
-        return self.engine.get_failures(bundle_id)
 
     async def get_receipt(self, bundle_id: bytes) -> bytes | None:
         record = await self.get_transaction(bundle_id)
@@ -315,19 +310,6 @@ class InMemoryBackend:
         certificates = (r.certificate for r in self.records[max(0, from_height - 1) :])
         return next((certificate for certificate in certificates if certificate is not None), None)
 
-    async def get_state(self, rollup: int, key: str, height: int | None) -> StateReading:
-        if rollup and rollup not in self.engine.local_rollups:
-            raise NotExecutedError(self._genesis.get_rollup(rollup))
-        with _reading_history():
-            return self.engine.read_state(self.engine.height if height is None else height, rollup, key)
-
-    async def list_state(self, rollup: int, height: int | None, prefix: str) -> StateListing:
-        with _reading_history():
-            return self.engine.list_entries(self.engine.height if height is None else height, rollup, prefix)
-
-    async def get_system_state(self) -> tuple[int, StateTree]:
-        return self.engine.height, self.engine.get_state(0)
-
     async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, channel) for channel in range(16))
         held = [(s.bundle.payer, s.bundle.channel) for _, s in self.pending if isinstance(s, SignedBundle)]
@@ -336,20 +318,8 @@ class InMemoryBackend:
             address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending
         )
 
-    async def prove_state(self, height: int, rollup: int, key: str) -> bytes:
-        with _reading_history():
-            return self.engine.prove_state(height, rollup, key)
-
     async def prove_message(self, source: int, message_id: bytes, max_height: int) -> MessageDelivery | None:
         return self.engine.prove_sent(source, message_id, max_height)
-
-    async def prove_sequence(self, height: int, payer: bytes, channel: int) -> bytes:
-        with _reading_history():
-            return self.engine.prove_sequence(height, payer, channel)
-
-    async def prove_fee_balance(self, height: int, payer: bytes) -> bytes:
-        with _reading_history():
-            return self.engine.prove_fee_balance(height, payer)
 
     async def get_committee(self, epoch: int | None) -> Committee:
         return self._genesis.get_committee(epoch or 0)

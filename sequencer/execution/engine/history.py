@@ -101,6 +101,10 @@ class StateListing(NamedTuple):
     """Sorted by key."""
 
 
+class HeightNotRetainedError(LocalError):
+    """The node does not have the state of the requested height."""
+
+
 class VersionHistory:
     """The versions of the latest `PROOF_HEIGHTS` heights, or of as many as fit in `MAX_HISTORY_BYTES`.
 
@@ -129,7 +133,7 @@ class VersionHistory:
     def get(self, height: Height) -> StateVersion:
         oldest, newest = self._versions[0].header.height, self.latest.header.height
         if not oldest <= height <= newest:
-            raise LocalError(f"height {height} is outside the retained range {oldest}..{newest}")
+            raise HeightNotRetainedError(f"height {height} is outside the retained range {oldest}..{newest}")
         return self._versions[height - oldest]
 
     def iterate_back(self, max_height: Height) -> Iterator[StateVersion]:
@@ -172,7 +176,7 @@ class VersionHistory:
             state = earlier.states.get(entry.namespace)
             if state is not None and state.root == entry.state_root:
                 return state
-        raise LocalError(
+        raise HeightNotRetainedError(
             f"the last certified state of rollup {entry.namespace} is disputed (see the node's alarm) or too old",
             check="state.not_retained",
         )

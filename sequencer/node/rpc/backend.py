@@ -16,7 +16,7 @@ from typing import Protocol
 from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, L1ReaderStatus, StatusResponse
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.dry_run import DryRunResult
-from sequencer.execution.engine.history import StateListing, StateReading
+from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.ordering.consensus.vote_history import ViewVotes
@@ -30,18 +30,12 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.outcome import ItemResult
-from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Epoch, Height, RollupId
 from sequencer.protocol.results.claims import EpochClaims
-from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.interface import LegFailure
 
 
 class UnavailableError(LocalError):
     """The node is stopping, catching up or overloaded. A retry may succeed."""
-
-
-class HeightNotRetainedError(LocalError):
-    """The node does not have the state of the requested height."""
 
 
 class NotExecutedError(LocalError):
@@ -89,6 +83,20 @@ class RpcBackend(Protocol):
     def genesis(self) -> Genesis:
         """The genesis of the node's network."""
 
+    @property
+    def alarm(self) -> str | None:
+        """The safety violation that the node has detected, if any."""
+
+    @property
+    def stored_height(self) -> Height:
+        """The latest height that is both executed and on disk. Reads default to it, so they never run ahead."""
+
+    def get_executed_state(self, rollup: RollupId = SYSTEM_NAMESPACE) -> ExecutedState:
+        """Return the read-only results of execution, or raise `NotExecutedError` if they do not cover `rollup`.
+
+        Do not keep the result across an `await`, because state sync can replace it.
+        """
+
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit 1..1,000 items and return one result for each, in order.
 
@@ -110,9 +118,6 @@ class RpcBackend(Protocol):
     async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
         """Return the bundle's trace, which is empty if the bundle is unknown."""
 
-    def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        """Return the failed conditions and operations of a recently aborted bundle."""
-
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
         """Return the encoded proof of a bundle's outcome, or None until a certificate covers it."""
 
@@ -125,25 +130,8 @@ class RpcBackend(Protocol):
     async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
         """Return the certificate of the lowest certified height ≥ `from_height`."""
 
-    async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
-        """Return the value of a key at the end of `height`, by default the latest.
-
-        Raises:
-            HeightNotRetainedError: The height is not one of the latest 256.
-            NotExecutedError: This node does not execute the rollup.
-        """
-
-    async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
-        """Scan the state of a rollup (0 for the system state) for keys with a prefix. Raises like `get_state`."""
-
-    async def get_system_state(self) -> tuple[Height, StateTree]:
-        """Return the latest executed height and its system state."""
-
     async def get_account(self, address: Address) -> AccountResponse:
         """Return a payer's latest fee balance and sequence numbers. They are zero for an unknown payer."""
-
-    async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        """Return an encoded `KeyProof` of a key's value or absence at `height`. Raises like `get_state`."""
 
     async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
         """Return a cross-rollup message with a Merkle path to its source's outbox root.
@@ -151,10 +139,6 @@ class RpcBackend(Protocol):
         The path is for the highest retained height up to `max_height` at which the outbox contained the message. If
         there is no such height, return None. Raises `NotExecutedError` if this node does not execute the source.
         """
-
-    async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes: ...
-
-    async def prove_fee_balance(self, height: Height, payer: Address) -> bytes: ...
 
     async def get_committee(self, epoch: Epoch | None) -> Committee:
         """Return the committee of an epoch up to the next one, by default the current, or raise `UnknownEpochError`."""
@@ -186,3 +170,9 @@ class RpcBackend(Protocol):
         The count increases with every stored block and certificate. Callers then read the store themselves, so no data
         is queued for a slow client.
         """
+
+
+def check_alarm(backend: RpcBackend) -> None:
+    """Raise `UnavailableError` after an alarm, since the node cannot tell where its data became wrong (C2, E2)."""
+    if backend.alarm is not None:
+        raise UnavailableError(f"this node has raised an alarm and serves no data; use another node: {backend.alarm}")

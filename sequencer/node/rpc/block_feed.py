@@ -20,7 +20,7 @@ from sequencer.execution.engine.commitments import compute_namespace_entries
 from sequencer.execution.proofs import build_data_proof, list_decisions
 from sequencer.node.http.cpu_budget import as_subscription, run_metered, run_metered_thread, without_cpu_waits
 from sequencer.node.http.limits import MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
-from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.backend import RpcBackend, check_alarm
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -56,9 +56,11 @@ class BlockFeed:
     async def _push(self, socket: WebSocket, throttle: Throttle, height: Height, namespace: RollupId) -> None:
         update_count = 0
         while True:
+            check_alarm(self._backend)
             if await self._backend.get_certificate(height) is not None:
                 await throttle.wait()  # Waiting only after a message would make the first of each connection free.
                 message = await self._get_message(throttle, height, namespace)
+                check_alarm(self._backend)
                 if message is not None:
                     throttle.charge(MESSAGE_UNITS + len(message) // 1024)
                     await socket.send(message)

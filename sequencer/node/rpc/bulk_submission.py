@@ -19,7 +19,7 @@ from sequencer.node.http.limits import (
     RpcLimits,
     Throttle,
 )
-from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError
@@ -76,6 +76,7 @@ class BulkSubmission:
     async def _submit(self, request: SubmitRequest, throttle: Throttle) -> SubmitResponse:
         try:
             with trio.fail_after(self._limits.max_request_seconds):
+                check_alarm(self._backend)
                 results = await self._backend.submit_items(request.items) if request.items else ()
         except UnavailableError:
             return _make_retry_response(request)

@@ -10,12 +10,13 @@ from typing import Any, Generic, TypeAlias
 from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import DISCOVER, Method, ParamsT, ResultT
+from sequencer.execution.engine.history import HeightNotRetainedError
 from sequencer.node.http.cpu_budget import attribute_cpu, wait_for_cpu
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.jsonrpc import Params
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.http.metrics import RpcMetrics
-from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, RpcBackend, UnavailableError
+from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError, check_alarm
 from sequencer.protocol.errors import DecodeError, InvariantViolation, LocalError
 
 _LOG = logging.getLogger(__name__)
@@ -41,6 +42,19 @@ class Handler(Generic[ParamsT, ResultT]):
 
 Handlers: TypeAlias = Mapping[str, Handler[Any, Any]]
 """The handlers of one endpoint by method name."""
+ROOT_HANDLERS: dict[str, Handler[Any, Any]] = {}
+_Run: TypeAlias = Callable[[CallContext, ParamsT], Awaitable[ResultT]]
+
+
+def handles(method: Method[ParamsT, ResultT]) -> Callable[[_Run[ParamsT, ResultT]], _Run[ParamsT, ResultT]]:
+    """Return a decorator that serves `method` at the root path with the decorated function."""
+
+    def register(run: _Run[ParamsT, ResultT]) -> _Run[ParamsT, ResultT]:
+        assert method.name not in ROOT_HANDLERS, f"{method.name} has two handlers"
+        ROOT_HANDLERS[method.name] = Handler(method, run)
+        return run
+
+    return register
 
 
 class RpcDispatcher:
@@ -53,6 +67,10 @@ class RpcDispatcher:
         self._handlers = handlers
         self._limits = limits
         self._metrics = metrics
+
+    def _check_alarm(self, method: Method[Any, Any]) -> None:
+        if not method.is_open_during_alarm:
+            check_alarm(self._backend)
 
     def _describe_unknown(self, method: str) -> str:
         message = f"unknown method {method[:64]!r}"
@@ -75,7 +93,10 @@ class RpcDispatcher:
         call = CallContext(self._backend, self._limits, charge)
         try:
             with self._metrics.call_seconds.labels(method).time():
-                return await handler.run(call, handler.method.read_params(params))
+                self._check_alarm(handler.method)
+                result = await handler.run(call, handler.method.read_params(params))
+                self._check_alarm(handler.method)  # The alarm may have been raised while the call waited.
+                return result
         except ConditionLimitError as error:
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, str(error), {"limit": "conditions", "path": error.path}) from None
         except DecodeError as error:

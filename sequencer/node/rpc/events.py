@@ -19,7 +19,7 @@ from sequencer.api.results import PrunedEvent
 from sequencer.node.http.cpu_budget import as_subscription, run_metered
 from sequencer.node.http.guard import HttpError
 from sequencer.node.http.limits import EVENT_BYTES_PER_UNIT, MESSAGE_UNITS, READ_ITEM_UNITS, Throttle
-from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError, check_alarm
 from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, make_block_response, make_certificate_info
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.primitives import Height
@@ -78,6 +78,7 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
     while True:
         await throttle.wait()
         records = await backend.get_blocks(height, height + BLOCKS_PER_READ)
+        check_alarm(backend)
         throttle.charge(sum(MESSAGE_UNITS + READ_ITEM_UNITS * len(record.block.results) for record in records))
         for record in records:
             event = _format("block", make_block_response(record, backend.genesis), record.block.header.height)

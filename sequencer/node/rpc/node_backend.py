@@ -29,7 +29,7 @@ from sequencer.execution.proofs import build_receipt
 from sequencer.node.health import HealthMonitor
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
 from sequencer.node.http.limits import RETRY_AFTER_MS
-from sequencer.node.rpc.backend import HeightNotRetainedError, NotExecutedError, TransactionRecord, UnavailableError
+from sequencer.node.rpc.backend import NotExecutedError, TransactionRecord, UnavailableError
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.rpc.trace_reader import add_in_memory_details, is_admitted, read_bundle_trace
 from sequencer.node.runtime.driver import Driver, TooManyRequests
@@ -40,19 +40,17 @@ from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import LocalError, UnknownEpochError
+from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
-from sequencer.protocol.state.state_tree import StateTree
 
 if TYPE_CHECKING:
     from sequencer.api.results import L1ReaderStatus
     from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
-    from sequencer.execution.engine.history import StateListing, StateReading
     from sequencer.node.l1_reader import L1Reader
     from sequencer.node.store.block_reader import BlockReader, TransactionRow
     from sequencer.ordering.consensus.vote_history import ViewVotes
@@ -66,7 +64,6 @@ if TYPE_CHECKING:
     from sequencer.protocol.results.claims import EpochClaims
     from sequencer.protocol.results.executed import ExecutedBlock
     from sequencer.replica.replica import Replica
-    from sequencer.vm.interface import LegFailure
 
 READ_THREADS = 2
 """Worker threads that read the store for clients."""
@@ -125,6 +122,14 @@ class NodeBackend:
     @property
     def genesis(self) -> Genesis:
         return self._genesis
+
+    @property
+    def alarm(self) -> str | None:
+        return self._replica.get_alarm()
+
+    @property
+    def stored_height(self) -> Height:
+        return min(self._publisher.height, self._replica.engine.height)
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         try:
@@ -237,9 +242,6 @@ class NodeBackend:
         trace = await self._look_up(bundle_id, read_bundle_trace, self._reader, self._genesis, bundle_id)
         return add_in_memory_details(trace or BundleTrace(bundle_id), self._replica)
 
-    def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
-        return self._replica.engine.get_failures(bundle_id)
-
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
         return await self._read(build_stored_receipt, self._reader, bundle_id, self._publisher.height)
 
@@ -261,23 +263,6 @@ class NodeBackend:
             return self._publisher.recent.get_certificate_covering(from_height)
         return await self._read(self._reader.get_certificate_covering, from_height)
 
-    async def get_state(self, rollup: RollupId, key: str, height: Height | None) -> StateReading:
-        await cpu_checkpoint()
-        engine = self._get_engine_for(rollup)
-        # Default to the durable height, so that the result is never ahead of `seq_status`.
-        read_height = min(self._publisher.height, engine.height) if height is None else height
-        return self._read_history(engine.read_state, read_height, rollup, key)
-
-    async def list_state(self, rollup: RollupId, height: Height | None, prefix: str) -> StateListing:
-        await cpu_checkpoint()
-        engine = self._get_engine_for(rollup)
-        read_height = min(self._publisher.height, engine.height) if height is None else height
-        return self._read_history(engine.list_entries, read_height, rollup, prefix)
-
-    async def get_system_state(self) -> tuple[Height, StateTree]:
-        await cpu_checkpoint()
-        return self._replica.engine.height, self._replica.engine.get_state(SYSTEM_NAMESPACE)
-
     async def get_account(self, address: Address) -> AccountResponse:
         await cpu_checkpoint()
         engine = self._replica.engine
@@ -285,24 +270,11 @@ class NodeBackend:
         pending = tuple(self._replica.get_pending_sequence(address, channel) for channel in range(MAX_CHANNEL + 1))
         return AccountResponse(address, engine.height, Amount(engine.get_fee_balance(address)), sequences, pending)
 
-    async def prove_state(self, height: Height, rollup: RollupId, key: str) -> bytes:
-        await cpu_checkpoint()
-        return self._read_history(self._get_engine_for(rollup).prove_state, height, rollup, key)
-
     async def prove_message(self, source: RollupId, message_id: Digest, max_height: Height) -> MessageDelivery | None:
         await cpu_checkpoint()
-        return self._get_engine_for(source).prove_sent(source, message_id, max_height)
+        return self.get_executed_state(source).prove_sent(source, message_id, max_height)
 
-    async def prove_sequence(self, height: Height, payer: Address, channel: int) -> bytes:
-        await cpu_checkpoint()
-        return self._read_history(self._replica.engine.prove_sequence, height, payer, channel)
-
-    async def prove_fee_balance(self, height: Height, payer: Address) -> bytes:
-        await cpu_checkpoint()
-        return self._read_history(self._replica.engine.prove_fee_balance, height, payer)
-
-    def _get_engine_for(self, rollup: RollupId) -> ExecutionEngine:
-        """Return the engine, or raise `NotExecutedError` if it does not execute the rollup."""
+    def get_executed_state(self, rollup: RollupId = SYSTEM_NAMESPACE) -> ExecutionEngine:
         engine = self._replica.engine
         if rollup != SYSTEM_NAMESPACE and rollup not in engine.local_rollups:
             raise self._make_not_executed_error(rollup)
@@ -315,12 +287,6 @@ class NodeBackend:
         signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self._genesis)]
         own_name = definition.executors[executor.index].name
         return NotExecutedError(definition, executor.dispute, {own_name, *signers})
-
-    def _read_history(self, read: Callable[..., _T], *arguments: object) -> _T:
-        try:
-            return read(*arguments)
-        except LocalError as error:
-            raise HeightNotRetainedError(str(error)) from None
 
     async def get_committee(self, epoch: Epoch | None) -> Committee:
         current = self._replica.committee

@@ -11,7 +11,6 @@ import trio
 
 from sequencer.api.claims import MAX_CLAIMS_PER_QUERY
 from sequencer.node.http.config import RpcConfig
-from sequencer.node.rpc.alarm_gate import gate_on_alarm
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import Deposit
@@ -41,7 +40,8 @@ def node() -> InMemoryBackend:
 async def test_S9_node_with_an_alarm_serves_totals_and_all_pages_of_claims(
     node: InMemoryBackend, nursery: trio.Nursery
 ) -> None:
-    server = RunningServer(node, await nursery.start(serve_rpc, gate_on_alarm(node, lambda: "a fork"), RpcConfig()))
+    node.alarm = "a fork"
+    server = RunningServer(node, await nursery.start(serve_rpc, node, RpcConfig()))
     totals = await server.result("seq_getSolvency")
     assert isinstance(totals, dict)
     ether = totals["assets"][-1]

@@ -19,6 +19,7 @@ from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.cpu_budget import as_subscription, cpu_checkpoint, run_metered
 from sequencer.node.http.jsonrpc import JsonRpc
 from sequencer.node.http.limits import MESSAGE_UNITS, Throttle
+from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.endpoint import Endpoint
@@ -84,6 +85,7 @@ class Session:
         update_count = 0
         while True:
             update_count = await self._endpoint.node.wait_for_update(update_count)
+            check_alarm(self._endpoint.node)
             for subscription_id in self._announced:
                 await cpu_checkpoint()
                 if subscription := self._subscriptions.get(subscription_id):

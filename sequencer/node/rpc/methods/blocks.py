@@ -11,12 +11,12 @@ from typing import NoReturn
 
 from msgspec.structs import replace
 
-from sequencer.api import results
+from sequencer.api import methods, results
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import BlockParams, BlocksParams
 from sequencer.api.transactions import get_rollup_name
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.genesis import Genesis
@@ -36,6 +36,7 @@ STATUS_NAMES: Mapping[Status, results.ItemStatus] = {
 }
 
 
+@handles(methods.GET_BLOCK)
 async def get_block(call: CallContext, params: BlockParams) -> results.BlockResponse:
     """Return one block, by default the latest."""
     height = params.height or (await call.backend.get_status()).height
@@ -46,6 +47,7 @@ async def get_block(call: CallContext, params: BlockParams) -> results.BlockResp
     return replace(block, items=await call.backend.get_items(height)) if params.items else block
 
 
+@handles(methods.GET_BLOCKS)
 async def get_blocks(call: CallContext, params: BlocksParams) -> results.BlocksResponse:
     """Return a page of consecutive blocks and the latest certificate."""
     page_end = params.start + results.MAX_BLOCKS_PER_QUERY

@@ -2,32 +2,34 @@
 
 from __future__ import annotations
 
-from sequencer.api import results
+from sequencer.api import methods, results
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import inbox
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.proofs import Receipt
 
 
+@handles(methods.BRIDGE_STATUS)
 async def get_bridge_status(call: CallContext, params: NoParams) -> results.BridgeStatusResponse:
     """Return what the log has learned from the L1, and the state of this node's own L1 connection."""
     if (l1 := call.backend.genesis.l1) is None:
         raise RpcError(ErrorCode.UNSUPPORTED, "this network has no L1; create one with `sequencer devnet --l1 anvil`")
-    reading = await call.backend.get_state(SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY, None)
+    height = call.backend.stored_height
+    inbox_hash = call.backend.get_executed_state().read_state(height, SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY).value
     return results.BridgeStatusResponse(
         l1_chain_id=l1.chain_id,
         contract=l1.contract,
-        height=reading.height,
-        inbox_count=await _read_amount(call, inbox.INBOX_COUNT_KEY, reading.height),
-        inbox_hash=reading.value if isinstance(reading.value, bytes) else ZERO_DIGEST,
-        ether_deposited=Amount(await _read_amount(call, inbox.ETHER_DEPOSITED_KEY, reading.height)),
-        anchored_epochs=await _read_amount(call, inbox.ANCHORED_EPOCHS_KEY, reading.height),
-        anchored_height=await _read_amount(call, inbox.ANCHORED_HEIGHT_KEY, reading.height),
-        is_frozen=bool(await _read_amount(call, inbox.BRIDGE_FROZEN_KEY, reading.height)),
+        height=height,
+        inbox_count=_read_amount(call, inbox.INBOX_COUNT_KEY),
+        inbox_hash=inbox_hash if isinstance(inbox_hash, bytes) else ZERO_DIGEST,
+        ether_deposited=Amount(_read_amount(call, inbox.ETHER_DEPOSITED_KEY)),
+        anchored_epochs=_read_amount(call, inbox.ANCHORED_EPOCHS_KEY),
+        anchored_height=_read_amount(call, inbox.ANCHORED_HEIGHT_KEY),
+        is_frozen=bool(_read_amount(call, inbox.BRIDGE_FROZEN_KEY)),
         reader=call.backend.get_l1_reader_status(),
     )
 
@@ -38,9 +40,9 @@ async def get_finality(call: CallContext, proof: bytes | None) -> results.Finali
         return None if proof is None else "certified"
     receipt = Receipt.from_bytes(proof)
     decided_height = receipt.chain.commitments[receipt.decided_after].height
-    return "anchored" if decided_height <= await _read_amount(call, inbox.ANCHORED_HEIGHT_KEY, None) else "certified"
+    return "anchored" if decided_height <= _read_amount(call, inbox.ANCHORED_HEIGHT_KEY) else "certified"
 
 
-async def _read_amount(call: CallContext, key: str, height: Height | None) -> int:
-    value = (await call.backend.get_state(SYSTEM_NAMESPACE, key, height)).value
+def _read_amount(call: CallContext, key: str) -> int:
+    value = call.backend.get_executed_state().read_state(call.backend.stored_height, SYSTEM_NAMESPACE, key).value
     return value if isinstance(value, int) else 0

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from sequencer.api import results
+from sequencer.api import methods, results
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import IdParams
 from sequencer.api.transactions import get_rollup_name
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
@@ -29,6 +29,7 @@ TRACE_UNITS = 8
 """Additional rate-limit units per call, because building a trace reads several blocks."""
 
 
+@handles(methods.GET_BUNDLE_RECEIPT)
 async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.BundleReceiptResponse:
     """Return a bundle's trace and, once its outcome is certified, the proof."""
     call.charge(TRACE_UNITS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
+from sequencer.api import methods
 from sequencer.api.claims import (
     MAX_CLAIMS_PER_QUERY,
     AssetTotals,
@@ -17,7 +18,7 @@ from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import SolvencyProofParams
 from sequencer.api.results import ProofResponse
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.primitives import Epoch
@@ -29,6 +30,7 @@ UNITS_PER_PATH = 4
 """The rate-limit units of one path, which takes about 0.5 ms."""
 
 
+@handles(methods.GET_CLAIMS)
 async def get_claims(call: CallContext, params: ClaimsParams) -> ClaimsResponse:
     """Return a page of a payee's claims on ether."""
     claims, _ = await _load(call, params.epoch)
@@ -38,6 +40,7 @@ async def get_claims(call: CallContext, params: ClaimsParams) -> ClaimsResponse:
     return ClaimsResponse(claims.epoch, claims.height, page, found[-1][0] if len(found) > len(page) else None)
 
 
+@handles(methods.GET_SOLVENCY)
 async def get_solvency(call: CallContext, params: SolvencyParams) -> SolvencyResponse:
     """Return the totals of every asset."""
     claims, _ = await _load(call, params.epoch)

@@ -9,7 +9,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence, encode_evidence
 from sequencer.protocol.chain.genesis import Genesis
@@ -27,11 +27,13 @@ _EVIDENCE_OVERHEAD_BYTES = 1_024
 """An upper bound on the JSON size of an `EvidenceInfo`, excluding its `bytes`."""
 
 
+@handles(methods.STATUS)
 async def get_status(call: CallContext, params: NoParams) -> results.StatusResponse:
     """Return the status of the node."""
     return await call.backend.get_status()
 
 
+@handles(methods.VALIDATORS)
 async def get_validators(call: CallContext, params: methods.EpochParams) -> results.ValidatorsResponse:
     """Return an epoch's committee, with the addresses that this node knows."""
     try:
@@ -56,6 +58,7 @@ def _make_validator_info(call: CallContext, index: int, validator: Validator) ->
     )
 
 
+@handles(methods.GET_EPOCH_CHANGES)
 async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[results.EpochChangeInfo]:
     """Return a page of proofs of epoch changes, truncated at the response size limit."""
     limit, max_bytes = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY, call.limits.max_response_bytes
@@ -78,6 +81,7 @@ def _make_epoch_change_info(change: EpochChange) -> results.EpochChangeInfo:
     )
 
 
+@handles(methods.VOTES)
 async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInfo]:
     """Return who voted in the latest views of the current epoch."""
     epoch = (await call.backend.get_committee(None)).epoch
@@ -94,12 +98,14 @@ async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInf
     ]
 
 
+@handles(methods.ROLLUPS)
 async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:
     """Return the rollups from the genesis."""
     rollups = call.backend.genesis.rollups
     return [results.RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
 
 
+@handles(methods.GENESIS)
 async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisResponse:
     """Return the canonical bytes of the genesis, if they fit in a response."""
     data = call.backend.genesis.to_bytes()
@@ -109,6 +115,7 @@ async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisRes
     return results.GenesisResponse(call.backend.genesis.chain_id, data)
 
 
+@handles(methods.GET_EVIDENCE)
 async def get_evidence(call: CallContext, params: EvidenceParams) -> list[results.EvidenceInfo]:
     """Return a page of evidence against validators and executors, truncated at the response size limit."""
     start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
@@ -162,12 +169,14 @@ def _make_evidence_info(index: int, evidence: Evidence, committee: Committee) ->
     )
 
 
+@handles(methods.SUBSCRIBE)
 async def subscribe(call: CallContext, params: SubscribeParams) -> None:
     """Point the client to the event stream, because JSON-RPC over HTTP cannot push notifications."""
     message = "subscriptions are not supported; use server-sent events at GET /events?from=HEIGHT"
     raise RpcError(ErrorCode.UNSUPPORTED, message, {"path": "/events", "query": "from"})
 
 
+@handles(methods.DISCOVER)
 async def discover(call: CallContext, params: NoParams) -> dict[str, Any]:
     """Return the OpenRPC document. The first call builds it, which takes too long for the event loop."""
     call.charge(DISCOVER_UNITS)

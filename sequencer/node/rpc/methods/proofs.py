@@ -22,7 +22,7 @@ from sequencer.execution.proofs import (
     build_message_proof,
     build_state_proof_file,
 )
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, raise_not_found
 from sequencer.node.rpc.methods.claims import prove_solvency
 from sequencer.node.runtime.recent_blocks import BlockRecord
@@ -54,6 +54,7 @@ class CertifiedBlock(NamedTuple):
     certificate: CommitmentCertificate
 
 
+@handles(methods.GET_PROOF)
 async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResponse:
     """Return a proof file of the requested kind, or raise `NOT_FOUND`."""
     backend, genesis = call.backend, call.backend.genesis
@@ -61,13 +62,17 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
         case methods.StateProofParams():
             rollup = read_rollup(params.rollup, genesis, allow_system=True)
             height = await _choose_height(call, params.height)
-            return await _prove_value(call, height, await backend.prove_state(height, rollup, params.key))
+            return await _prove_value(
+                call, height, backend.get_executed_state(rollup).prove_state(height, rollup, params.key)
+            )
         case methods.SequenceProofParams(address, channel):
             height = await _choose_height(call, params.height)
-            return await _prove_value(call, height, await backend.prove_sequence(height, address, channel))
+            return await _prove_value(
+                call, height, backend.get_executed_state().prove_sequence(height, address, channel)
+            )
         case methods.FeeBalanceProofParams(address):
             height = await _choose_height(call, params.height)
-            return await _prove_value(call, height, await backend.prove_fee_balance(height, address))
+            return await _prove_value(call, height, backend.get_executed_state().prove_fee_balance(height, address))
         case methods.OutcomeProofParams():
             return await _prove_outcome(call, params.id)
         case methods.InclusionProofParams():
@@ -83,6 +88,7 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
             return await _prove_verdict(call, read_rollup(params.rollup, genesis), params.id)
 
 
+@handles(methods.GET_NEXT_COMMITTEE)
 async def get_next_committee(call: CallContext, params: methods.NoParams) -> NextCommitteeResponse:
     """Return the committee that the latest certified commitment names as the next one."""
     update_count = 0

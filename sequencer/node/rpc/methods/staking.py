@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer.api import results
+from sequencer.api import methods, results
 from sequencer.api.encoding import Amount
 from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams
 from sequencer.execution.staking import ledger
@@ -10,13 +10,15 @@ from sequencer.execution.staking.candidates import read_candidates
 from sequencer.execution.staking.committees import ReadState, read_committee
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.execution.staking.unbonding import UNBONDING_EPOCHS
-from sequencer.node.rpc.dispatch import CallContext
-from sequencer.protocol.primitives import Address
+from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 
 
+@handles(methods.GET_STAKES)
 async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesResponse:
     """Return one account's stake, or those of all candidates and of the current and next committees."""
-    genesis, (height, state) = call.backend.genesis, await call.backend.get_system_state()
+    genesis, executed = call.backend.genesis, call.backend.get_executed_state()
+    height, state = executed.height, executed.get_state(SYSTEM_NAMESPACE)
     epoch = ledger.read_amount(state.get, ledger.EPOCH_KEY)
     powers, next_powers = (
         {validator.account: validator.power for validator in read_committee(state.get, genesis, each).validators}
@@ -44,9 +46,10 @@ async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesR
     return results.StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
 
 
+@handles(methods.GET_SLASHINGS)
 async def get_slashings(call: CallContext, params: SlashingsParams) -> list[results.SlashingInfo]:
     """Return a page of slashings, oldest first."""
-    _, state = await call.backend.get_system_state()
+    state = call.backend.get_executed_state().get_state(SYSTEM_NAMESPACE)
     start, limit = params.start or 0, params.limit or MAX_SLASHINGS_PER_QUERY
     return [
         results.SlashingInfo(

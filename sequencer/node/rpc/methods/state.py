@@ -2,52 +2,58 @@
 
 from __future__ import annotations
 
+from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import AccountParams, EntriesParams, NoParams, StateParams
 from sequencer.api.results import AccountResponse, DevAccount, EntriesResponse, StateResponse
 from sequencer.api.transactions import read_rollup
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
 from sequencer.protocol.primitives import Height
 
 MAX_ENTRIES_PER_QUERY = 5_000
 
 
+@handles(methods.GET_STATE)
 async def get_state(call: CallContext, params: StateParams) -> StateResponse:
     """Return the value of a key at the end of a height, by default the latest."""
     rollup = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
-    await _reject_future_height(call, params.height)
-    reading = await call.backend.get_state(rollup, params.key, params.height)
+    height = await _choose_height(call, params.height)
+    reading = call.backend.get_executed_state(rollup).read_state(height, rollup, params.key)
     is_resolved = reading.resolved_height == reading.height
     return StateResponse(reading.height, reading.resolved_height, is_resolved, state_value_to_json(reading.value))
 
 
+@handles(methods.GET_ACCOUNT)
 async def get_account(call: CallContext, params: AccountParams) -> AccountResponse:
     """Return a payer's fee balance and next sequence numbers."""
     return await call.backend.get_account(params.address)
 
 
+@handles(methods.DEV_ACCOUNTS)
 async def get_dev_accounts(call: CallContext, params: NoParams) -> list[DevAccount]:
     """Return a devnet's funded accounts with their private keys."""
     return list(_require_devnet(call))
 
 
+@handles(methods.DEV_GET_ENTRIES)
 async def get_entries(call: CallContext, params: EntriesParams) -> EntriesResponse:
     """Return a page of a namespace's state in key order. Only devnets serve this, because it scans the whole state."""
     namespace = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
     _require_devnet(call)
-    await _reject_future_height(call, params.height)
-    listing = await call.backend.list_state(namespace, params.height, params.prefix or "")
+    height = await _choose_height(call, params.height)
+    listing = call.backend.get_executed_state(namespace).list_entries(height, namespace, params.prefix or "")
     entries = [(key, value) for key, value in listing.entries if key > (params.after or "")]
     page = tuple((key, state_value_to_json(value)) for key, value in entries[:MAX_ENTRIES_PER_QUERY])
     last_key = page[-1][0] if len(page) < len(entries) else None
     return EntriesResponse(listing.height, listing.resolved_height, page, last_key)
 
 
-async def _reject_future_height(call: CallContext, height: Height | None) -> None:
-    if height is not None and height > (await call.backend.get_status()).height:
+async def _choose_height(call: CallContext, height: Height | None) -> Height:
+    if height is not None and height > call.backend.stored_height:
         await raise_not_found(call, height)
+    return call.backend.stored_height if height is None else height
 
 
 def _require_devnet(call: CallContext) -> tuple[DevAccount, ...]:

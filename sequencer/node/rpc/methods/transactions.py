@@ -14,13 +14,13 @@ import trio
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
-from sequencer.api import results
+from sequencer.api import methods, results
 from sequencer.api.encoding import Amount
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import IdParams, SendManyParams, SendParams, SimulateParams
 from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
-from sequencer.node.rpc.dispatch import CallContext
+from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError
@@ -43,6 +43,8 @@ _PREDICTIONS: Mapping[Status, results.PredictedStatus] = {
 }
 
 
+@handles(methods.SEND_BUNDLE)
+@handles(methods.SEND_TRANSACTION)
 async def send_transaction(call: CallContext, params: SendParams) -> results.TransactionStatus:
     """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
     started_at = trio.current_time()
@@ -110,6 +112,7 @@ async def _wait_for_final(
     )
 
 
+@handles(methods.SEND_TRANSACTIONS)
 async def send_transactions(call: CallContext, params: SendManyParams) -> results.SubmissionsResponse:
     """Submit transactions in bulk and return one result for each, in order."""
     call.charge(len(params.transactions))
@@ -138,6 +141,7 @@ def _make_submission_response(submission: SubmissionResult) -> results.Submissio
     )
 
 
+@handles(methods.SIMULATE_BUNDLE)
 async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.SimulationResponse:
     """Dry-run a transaction as the only item of the next block, without submitting it."""
     genesis = call.backend.genesis
@@ -155,6 +159,7 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> results.
     )
 
 
+@handles(methods.GET_TRANSACTION_RECEIPT)
 async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptResponse:
     """Return a transaction's status and, once it is final, the proof of its outcome."""
     bundle_id = params.id
@@ -163,7 +168,7 @@ async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptRes
     info = _make_transaction_info(record) if record else results.TransactionInfo(bundle_id, "unknown")
     return results.ReceiptResponse(
         **asdict(info),
-        failures=make_failure_infos(call.backend.get_failures(bundle_id), call.backend.genesis),
+        failures=make_failure_infos(call.backend.get_executed_state().get_failures(bundle_id), call.backend.genesis),
         is_final=proof is not None,
         legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
         proof=proof,
