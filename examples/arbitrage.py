@@ -16,7 +16,6 @@ from dataclasses import dataclass
 
 from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
-from sequencer.protocol.chain.genesis import EVM_VM
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
@@ -172,7 +171,7 @@ class Arbitrage:
 async def run(session: ExampleSession) -> dict[str, object]:
     """Attempt the trade three times, and check the trader's balances after each."""
     genesis, log = session.client.genesis, session.log
-    rollups = [rollup.name for rollup in genesis.rollups if rollup.vm == EVM_VM]
+    rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
         raise LocalError("this example needs two embedded EVM rollups; run `sequencer devnet` without --rollups")
     async with EvmClient(session.client.endpoint.url, genesis) as evm:

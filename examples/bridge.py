@@ -17,6 +17,7 @@ import trio
 from sequencer.node.executor.adapter.process import find_anvil
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation
@@ -25,7 +26,6 @@ from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
-from sequencer.vm.builtin.transfer import make_balance_key
 
 ONE_ETHER = 10**9
 """In gwei, the unit of the bridge."""

@@ -18,13 +18,13 @@ from functools import partial
 from pathlib import Path
 
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.testing.devnet.api import Devnet
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
-from sequencer.vm.builtin.transfer import make_balance_key
 
 ATTACKER = "val3"
 ROLLUP = "beta"

@@ -12,11 +12,11 @@ import sys
 from collections.abc import Mapping
 
 from examples.session import ExampleSession, run_as_script, run_example
+from sequencer.protocol.items.assets import make_outbox_key
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import operation
-from sequencer.vm.builtin.context import make_outbox_key
 
 GOLD = 40
 HEIGHTS_AFTER = 8

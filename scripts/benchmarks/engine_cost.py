@@ -26,12 +26,12 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES, Ed25519Signer, verify_ed25519
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle, check_items
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address
 from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
-from sequencer.vm.builtin.transfer import make_balance_key
 
 ROLLUPS = (1, 2)
 BALANCE = 10**9

@@ -63,7 +63,7 @@ def balance(
         return
     from sequencer.api import methods
     from sequencer.cli.wallet import run_with_wallet
-    from sequencer.vm.builtin.transfer import make_balance_key
+    from sequencer.protocol.items.assets import make_balance_key
 
     rollup = rollup or "alpha"
 

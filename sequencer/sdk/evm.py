@@ -29,7 +29,7 @@ from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
 from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
 from sequencer.api.results import DROPPED_STATUSES, AccountResponse
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
 from sequencer.protocol.ethereum.block import BASE_FEE
@@ -234,7 +234,7 @@ class EvmClient(AsyncResource):
     @property
     def rollups(self) -> list[Rollup]:
         """The network's embedded EVM rollups."""
-        return [rollup for rollup in self.client.genesis.rollups if rollup.vm == EVM_VM]
+        return [rollup for rollup in self.client.genesis.rollups if rollup.is_embedded_evm]
 
     def get_rollup(self, rollup: str | int) -> Rollup:
         """Return the embedded or external EVM rollup with this name or chain id, or raise `LocalError`."""

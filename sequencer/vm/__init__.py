@@ -5,6 +5,7 @@ each a function of a `LegContext` and a tuple of arguments. Others implement the
 `BuiltinVM`.
 """
 
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import Address, StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin.context import (
@@ -20,7 +21,7 @@ from sequencer.vm.builtin.context import (
 from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.builtin.key_value import OPERATIONS as KEY_VALUE_OPERATIONS
 from sequencer.vm.builtin.transfer import OPERATIONS as TRANSFER_OPERATIONS
-from sequencer.vm.builtin.transfer import credit, debit, make_balance_key
+from sequencer.vm.builtin.transfer import credit, debit
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs, VMFactory
 

@@ -19,7 +19,7 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.registry import BUILTIN_VMS, check_version, list_executed, make_vm_factory
+from sequencer.vm.registry import BUILTIN_VMS, check_version, is_builtin, list_executed, make_vm_factory
 
 ENTRY_POINT_GROUP = "sequencer.vms"
 
@@ -56,7 +56,7 @@ def load_vm(name: str) -> VMDefinition:
 
 def load_rollup_vm(rollup: Rollup) -> VMDefinition:
     """Return the VM of an existing rollup. Raise `LocalError` if it is unavailable or has another version."""
-    if rollup.plugin is None and rollup.vm in BUILTIN_VMS:
+    if is_builtin(rollup):
         return BUILTIN_VMS[rollup.vm]
     definition = load_vm(rollup.vm)
     check_version(definition, rollup)

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from sequencer.protocol.codec import U64_MAX, decode
-from sequencer.protocol.items.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, sum_assets
+from sequencer.protocol.items.assets import BALANCE_PREFIX, OUTBOX_PREFIX, POOL_PREFIX, make_outbox_key, sum_assets
 from sequencer.protocol.items.bundle import (
     MAX_ACCESS_KEYS_PER_LEG,
     SEND,
@@ -27,14 +27,7 @@ from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree, Writes
 from sequencer.vm.builtin import transfer
-from sequencer.vm.builtin.context import (
-    LegContext,
-    OperationFunction,
-    OperationTable,
-    Revert,
-    Value,
-    make_outbox_key,
-)
+from sequencer.vm.builtin.context import LegContext, OperationFunction, OperationTable, Revert, Value
 from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 

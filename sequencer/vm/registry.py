@@ -31,6 +31,11 @@ BUILTIN_VMS: Mapping[str, VMDefinition] = {
 }
 
 
+def is_builtin(rollup: Rollup) -> bool:
+    """Return whether the rollup's VM needs no plug-in."""
+    return rollup.plugin is None and rollup.vm in BUILTIN_VMS
+
+
 def has_balances(rollup: Rollup) -> bool:
     """Return whether the rollup has the transfer operations and so accepts messages. This needs no plug-in (A19)."""
     if rollup.plugin is not None:

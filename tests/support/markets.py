@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from examples.markets.routing import Holding, Pool, Quote, Route, build_fill
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Operation
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -16,7 +17,6 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, sign_bundle
 from sequencer.vm.builtin.amm import make_reserve_key
-from sequencer.vm.builtin.transfer import make_balance_key
 from tests.support.core.execution import ACCOUNTS, BALANCE, GENESIS, EngineHarness, make_leg
 
 ROLLUPS = {"alpha": 1, "beta": 2, "gamma": 3}

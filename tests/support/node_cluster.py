@@ -23,13 +23,13 @@ from sequencer.node.store.disk import SyncFile, sync_data
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.testing.byzantine.node_hooks import add_behaviours
 from sequencer.testing.devnet.configs import get_public_addresses, make_configs, write_homes
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
-from sequencer.vm.builtin.transfer import make_balance_key
 
 NAMES = ("val0", "val1", "val2", "val3")
 

@@ -16,7 +16,7 @@ from typing import NamedTuple, TypeAlias
 
 from sequencer.execution.messaging.deliveries import make_delivered_key
 from sequencer.execution.messaging.reserves import RESERVE_PREFIX
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.hashing import Tag
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH
@@ -139,7 +139,7 @@ class _Collector:
         self._unassigned[namespace][ETHER] -= self._add(ETHER, ClaimKind.WITHDRAWAL, namespace, [row])
 
     def read_rollup(self, rollup: Rollup, states: Mapping[RollupId, StateTree]) -> Slices:
-        if rollup.vm == EVM_VM:
+        if rollup.is_embedded_evm:
             yield from self._read_evm_state(rollup.id, states[rollup.id]) if self._has_l1 else ()
         elif rollup.kind is RollupKind.EMBEDDED and rollup.plugin is None:
             yield from self._read_builtin_state(rollup.id, states[rollup.id])

@@ -18,12 +18,12 @@ from typing import TypeAlias
 
 from sequencer.execution.messaging import reserves
 from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import SEND, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.builtin.transfer import make_balance_key
 from sequencer.vm.interface import VM
 
 OUTBOX_ROOT_SLOTS = 256

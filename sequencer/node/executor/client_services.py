@@ -20,7 +20,7 @@ from sequencer.node.home.home import Home, make_gateway_signer
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import Handlers
 from sequencer.node.runtime.driver import Driver
-from sequencer.protocol.chain.genesis import ANVIL_VM, Rollup
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.replica.replica import Replica
 from sequencer.sdk.transport import Endpoint
 
@@ -29,7 +29,7 @@ def check_client(home: Home) -> Rollup | None:
     """Return the node's rollup if a client runs it. Raise `LocalError` if that needs anvil and it is missing."""
     settings = home.config.executor
     rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
-    if rollup is None or rollup.vm != ANVIL_VM:
+    if rollup is None or not rollup.has_execution_client:
         return None
     if not settings.adapter_url:
         find_anvil()
@@ -41,7 +41,7 @@ async def run_client_services(
     home: Home, replica: Replica, driver: Driver, backend: RpcBackend, log: FilteringBoundLogger
 ) -> AsyncIterator[dict[str, Handlers]]:
     """Run the client and the gateway, if the node has them. Yield the RPC methods of each client rollup by name."""
-    rollups = [each for each in home.genesis.rollups if each.vm == ANVIL_VM]
+    rollups = [each for each in home.genesis.rollups if each.has_execution_client]
     handlers = {each.name: make_referral_handlers(each) for each in rollups}
     if (rollup := check_client(home)) is None:
         yield handlers

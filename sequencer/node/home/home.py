@@ -261,7 +261,7 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     external = [rollup.name for rollup in genesis.rollups if rollup.executors]
     if role == "executor" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
-    if config.executor.adapter_url and genesis.get_rollup_by_name(config.executor.rollup).vm != ANVIL_VM:
+    if config.executor.adapter_url and not genesis.get_rollup_by_name(config.executor.rollup).has_execution_client:
         raise ConfigError("executor.adapter_url", f"only a rollup of the VM {ANVIL_VM} has an adapter; remove it")
     faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}
     for setting, value in {"executor.behaviour": config.executor.behaviour, **faults}.items():

@@ -6,6 +6,7 @@ from collections import deque
 from itertools import islice
 
 from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.primitives import Digest, RollupId
 
 MAX_RECENT_HASHES = 4_096
@@ -21,14 +22,17 @@ class EvmIndex:
         """The number of transactions added so far."""
         self._recent: deque[tuple[RollupId, Digest]] = deque(maxlen=MAX_RECENT_HASHES)
 
-    def add(self, bundle: EvmBundle) -> None:
+    def add(self, bundle: ClientItem) -> None:
+        """Index the item's Ethereum transactions, if it has any."""
+        if not isinstance(bundle, EvmBundle):
+            return
         for rollup, transaction in zip(bundle.rollups, bundle.transactions, strict=True):
             self.bundles[transaction.hash] = bundle
             self._recent.append((rollup, transaction.hash))
             self.arrivals += 1
 
-    def remove(self, bundle: EvmBundle) -> None:
-        for transaction in bundle.transactions:
+    def remove(self, bundle: ClientItem) -> None:
+        for transaction in bundle.transactions if isinstance(bundle, EvmBundle) else ():
             if self.bundles.get(transaction.hash) is bundle:
                 del self.bundles[transaction.hash]
 

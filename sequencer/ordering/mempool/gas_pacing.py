@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.protocol.items.encrypted_bundle import get_declared_gas
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import ClientItem
 
@@ -41,9 +40,9 @@ class GasPacer:
             self._backlog_intrinsic += count * bundle.intrinsic_gas
             self._backlog_declared += count * (bundle.gas - bundle.intrinsic_gas)
         else:
-            self._backlog_encrypted += count * get_declared_gas(bundle.bundle)
+            self._backlog_encrypted += count * bundle.gas
 
-    def on_executed(self, usage: Iterable[tuple[EvmBundle, int]], available_gas: int) -> None:
+    def on_executed(self, usage: Iterable[tuple[ClientItem, int]], available_gas: int) -> None:
         """Learn from the gas that the backlog's bundles used in a block. A spent budget discards what was learned."""
         if available_gas <= 0:
             self._recently_declared = self._recently_used = 0
@@ -51,8 +50,9 @@ class GasPacer:
         self._recently_declared = self._recently_declared * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
         self._recently_used = self._recently_used * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
         for bundle, gas_used in usage:
-            self._recently_declared += bundle.gas - bundle.intrinsic_gas
-            self._recently_used += max(0, gas_used - bundle.intrinsic_gas)
+            if isinstance(bundle, EvmBundle):
+                self._recently_declared += bundle.gas - bundle.intrinsic_gas
+                self._recently_used += max(0, gas_used - bundle.intrinsic_gas)
 
     def admits(self, available_gas: int, is_encrypted: bool = False) -> bool:
         """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""

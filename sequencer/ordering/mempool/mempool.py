@@ -42,9 +42,9 @@ from sequencer.protocol.host.effects import (
     SubmissionResult,
     SubmissionStatus,
 )
-from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK, get_declared_gas
-from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
+from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
@@ -76,11 +76,8 @@ AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
 
-class AccountState(Protocol):
+class AccountState(AdmissionState, Protocol):
     """The part of the latest executed state that admission reads."""
-
-    @property
-    def height(self) -> Height: ...
 
     @property
     def time_ms(self) -> int: ...
@@ -90,13 +87,7 @@ class AccountState(Protocol):
 
     def get_sequence(self, payer: Address, channel: int) -> int: ...
 
-    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None: ...
-
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None: ...
-
-    def check_admission(
-        self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
-    ) -> Rejection | None: ...
 
 
 @dataclass(slots=True)
@@ -325,8 +316,7 @@ class Mempool:
         passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
-        executed = (entry.signed for entry in consumed if entry.id in gas_used)
-        usage = [(each, gas_used[each.id]) for each in executed if isinstance(each, EvmBundle)]
+        usage = [(entry.signed, gas_used[entry.id]) for entry in consumed if entry.id in gas_used]
         self._pacer.on_executed(usage, self._accounts.available_gas)
         for done in consumed:
             self._drop_consumed(done, consumers)
@@ -336,7 +326,7 @@ class Mempool:
                 self._requeue(entry, item_id in over_capacity)
                 keys |= dict.fromkeys(entry.channels)
         for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
-            if self._is_expired(entry.signed, height):
+            if entry.signed.expiry.has_passed(height, self._accounts.time_ms):
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
             keys |= dict.fromkeys(entry.channels)
@@ -362,11 +352,6 @@ class Mempool:
             if not self._decryption_pacer.admits():
                 break
             self._promote(key, now)
-
-    def _is_expired(self, signed: ClientItem, height: Height) -> bool:
-        if isinstance(signed, EvmBundle):
-            return not signed.is_plain and self._accounts.time_ms // 1_000 > signed.terms.valid_until
-        return height >= signed.bundle.valid_until
 
     def _report_to_windows(self, consumed: Sequence[MempoolEntry], height: Height, now: Instant) -> None:
         finalized_ms = now.mono_ms
@@ -434,8 +419,9 @@ class Mempool:
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
-        is_expired = isinstance(entry.signed, EvmBundle) and self._is_expired(entry.signed, self._accounts.height)
-        if is_over_capacity or (self._is_inadmissible(entry) and not is_expired):  # Its timer drops an expired one.
+        expiry_ms = entry.signed.expiry.time_ms
+        has_timed_out = expiry_ms is not None and self._accounts.time_ms >= expiry_ms  # Its timer will drop it.
+        if is_over_capacity or (self._is_inadmissible(entry) and not has_timed_out):
             self._evict([entry])
         else:
             self.counters.requeued += 1
@@ -443,10 +429,7 @@ class Mempool:
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
-        if isinstance(entry.signed, EvmBundle):
-            return self._accounts.check_evm_bundle(entry.signed, {}) is not None
-        bundle = entry.signed.bundle
-        return self._accounts.check_admission(bundle, self._accounts.height + 1, bundle.sequence, 0) is not None
+        return entry.signed.check(self._accounts, 0, {}) is not None
 
     def on_timer(self, now: Instant) -> None:
         """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
@@ -504,8 +487,7 @@ class Mempool:
     def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
-        if isinstance(entry.signed, EvmBundle):
-            self.evm_index.add(entry.signed)
+        self.evm_index.add(entry.signed)
         for conflict in self._queues.add(entry, queues, now.mono_ms):
             if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
                 self._drop(conflict, DropReason.REPLACED, entry.id)
@@ -534,11 +516,7 @@ class Mempool:
             reserved[key[0]] = self._reservations.compute_pending_fees(key, first)
         if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
             return rejection
-        if isinstance(entry.signed, EvmBundle):
-            return self._accounts.check_evm_bundle(entry.signed, reserved)
-        bundle, height = entry.signed.bundle, self._accounts.height + 1
-        expected = max(bundle.sequence, queues[bundle.payer, bundle.channel].next_sequence)
-        return self._accounts.check_admission(bundle, height, expected, reserved.get(bundle.payer, 0))
+        return entry.signed.check(self._accounts, queues[entry.nonces[0][0]].next_sequence, reserved)
 
     def _make_room(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Evict parked transactions until a ready one fits, or return a rejection (O8)."""
@@ -559,21 +537,17 @@ class Mempool:
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
         window = self.gossip_window if is_gossiped else self.client_window
-        pacer, decryption_pacer = None, None
-        if isinstance(signed, EvmBundle):
-            pacer = self._pacer
-        elif signed.bundle.is_encrypted:
-            pacer, decryption_pacer = self._pacer if get_declared_gas(signed.bundle) else None, self._decryption_pacer
+        pacer = self._pacer if signed.gas else None
+        decryption_pacer = self._decryption_pacer if signed.is_encrypted else None
         return MempoolEntry(
             signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer, decryption_pacer, delay_ms
         )
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
-        if not isinstance(entry.signed, EvmBundle):
-            self._add_timer(self._by_height, entry.signed.bundle.valid_until, entry)
-        elif not entry.signed.is_plain:
-            self._add_timer(self._by_timestamp, (entry.signed.terms.valid_until + 1) * 1_000, entry)
+        for timers, at in zip((self._by_height, self._by_timestamp), entry.signed.expiry, strict=True):
+            if at is not None:
+                self._add_timer(timers, at, entry)
         if entry.valid_from > self._accounts.height + 1:
             self._add_timer(self._by_height, entry.valid_from - 1, entry)
         if entry.include_ms > entry.admitted_ms:
@@ -677,8 +651,7 @@ class Mempool:
 
     def _remove(self, entry: MempoolEntry) -> None:
         del self.by_bytes[entry.signed.item_bytes]
-        if isinstance(entry.signed, EvmBundle):
-            self.evm_index.remove(entry.signed)
+        self.evm_index.remove(entry.signed)
         for nonce, newest in self._queues.remove(entry):
             self._reservations.update(nonce, None if newest is None else newest.signed)
             if nonce[0] not in self._channels:

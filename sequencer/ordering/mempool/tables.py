@@ -18,8 +18,6 @@ from typing import NamedTuple
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.window import AdmissionWindow, compute_weight
-from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, ChannelKey, Digest, Height, Nonce
@@ -84,7 +82,7 @@ class MempoolEntry:
         signed = self.signed
         self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
         self.channels, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
-        self.valid_from = 0 if isinstance(signed, EvmBundle) else signed.bundle.valid_from
+        self.valid_from = signed.valid_from
         self.is_paced = self.pacer is not None or self.decryption_pacer is not None
         self.weight = compute_weight(signed.item_bytes)
 
@@ -126,18 +124,13 @@ class FeeReservations:
         fees = self._by_sequence.setdefault(channel_key, {})
         total = self._totals.pop(channel_key[0], 0) - fees.pop(sequence, 0)
         if newest is not None:
-            fees[sequence] = self._compute_max_cost(newest, nonce)
+            fees[sequence] = newest.compute_reservation(nonce, self._parameters)
             total += fees[sequence]
             self._highest[channel_key] = max(sequence, self._highest.get(channel_key, 0))
         if total:
             self._totals[channel_key[0]] = total
         if not fees:
             del self._by_sequence[channel_key], self._highest[channel_key]
-
-    def _compute_max_cost(self, signed: ClientItem, nonce: Nonce) -> int:
-        if isinstance(signed, EvmBundle):
-            return signed.get_max_cost(signed.get_transaction(nonce))
-        return compute_max_fee(signed.bundle, self._parameters) + signed.bundle.value
 
     def compute_pending_fees(self, key: ChannelKey, first: int) -> int:
         """Return the payer's reserved fees for earlier sequence numbers of this channel and for all other channels."""

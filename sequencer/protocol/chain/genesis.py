@@ -124,6 +124,20 @@ class RollupKind(str, enum.Enum):
     """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
 
 
+class LegFormat(enum.Enum):
+    """What the legs on a rollup contain. `RollupKind` says independently who decides them."""
+
+    OPERATIONS = enum.auto()
+    """Conditions and named operations, for built-in VMs and plug-ins."""
+    ETHEREUM = enum.auto()
+    """Signed Ethereum transactions."""
+    DATA = enum.auto()
+    """Opaque entries, which nobody executes."""
+
+
+_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, ANVIL_VM: LegFormat.ETHEREUM}
+
+
 class Plugin(WireStruct, frozen=True):
     """What every node must know about a VM that is not built in, even if it does not execute that VM (A40)."""
 
@@ -158,10 +172,25 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
         if bool(self.chain_id) != (self.vm in (EVM_VM, ANVIL_VM)):
             raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
-        if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
+        if self.chain_id and bool(self.executors) != (self.has_execution_client):
             raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
+
+    @property
+    def leg_format(self) -> LegFormat:
+        """What the rollup's legs contain. Code outside the genesis branches on this, and never on `vm`."""
+        return _LEG_FORMATS.get(self.vm, LegFormat.OPERATIONS)
+
+    @property
+    def is_embedded_evm(self) -> bool:
+        """Whether every node executes the rollup's Ethereum transactions."""
+        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EMBEDDED
+
+    @property
+    def has_execution_client(self) -> bool:
+        """Whether the rollup's executors run its Ethereum transactions in another program."""
+        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
 
     @property
     def executor_set(self) -> ExecutorSet:
@@ -277,9 +306,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
             frozenset(rollup.id for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED),
             {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.kind is RollupKind.EXTERNAL},
             min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + MIN_DECISION_HEIGHTS),
-            frozenset(rollup.id for rollup in self.rollups if rollup.vm == DATA_VM),
-            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == EVM_VM},
-            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.vm == ANVIL_VM},
+            frozenset(rollup.id for rollup in self.rollups if rollup.leg_format is LegFormat.DATA),
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.is_embedded_evm},
+            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.has_execution_client},
             self.l1,
         )
 
@@ -317,7 +346,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     def get_data_rollup(self, name: str) -> Rollup:
         """Return the data rollup with this name, or raise `LocalError`."""
-        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.vm == DATA_VM}
+        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.leg_format is LegFormat.DATA}
         if name not in rollups:
             remedy = f"choose from {', '.join(rollups)}" if rollups else "create a network with --rollups NAME:data"
             raise LocalError(f"no data rollup is called {name!r}; {remedy}")

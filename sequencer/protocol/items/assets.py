@@ -18,7 +18,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.primitives import Address, StateValue
+from sequencer.protocol.primitives import Address, Digest, StateValue
 
 BALANCE_PREFIX = "balance/"
 POOL_PREFIX = "pool/"
@@ -35,6 +35,16 @@ def make_sequence_key(payer: Address, channel: int) -> str:
 def make_fee_balance_key(payer: Address) -> str:
     """Return the key of the balance from which a payer's fees are taken."""
     return f"deposit/{payer.hex()}"
+
+
+def make_balance_key(asset: str, address: Address) -> str:
+    """Return the key of an address's balance of one asset."""
+    return f"balance/{asset}/{address.hex()}"
+
+
+def make_outbox_key(message_id: Digest) -> str:
+    """Return the key under which the source rollup stores an undelivered message."""
+    return OUTBOX_PREFIX + message_id.hex()
 
 
 def make_withdrawn_key(payee: bytes) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, ClassVar, Protocol
 
 from msgspec import Meta
 
@@ -24,9 +24,10 @@ from sequencer.protocol.ethereum.transaction import (
     Transaction,
     decode_transaction,
 )
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import MAX_ITEM_GAS, MAX_LEGS
-from sequencer.protocol.primitives import Digest, Nonce, RollupId
+from sequencer.protocol.parameters import MAX_ITEM_GAS, MAX_LEGS, Parameters
+from sequencer.protocol.primitives import Digest, Expiry, Height, Nonce, RollupId
 
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
@@ -112,6 +113,19 @@ def peek_evm_bundle_id(item: bytes) -> Digest:
     return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]
 
 
+class AdmissionState(Protocol):
+    """The executed state against which a mempool checks items."""
+
+    @property
+    def height(self) -> Height: ...
+
+    def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None: ...
+
+    def check_admission(
+        self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
+    ) -> Rejection | None: ...
+
+
 @dataclass(frozen=True)
 class EvmBundle:
     """A bundle or plain transaction that has passed the stateless checks."""
@@ -122,6 +136,8 @@ class EvmBundle:
     terms: EvmTerms
     item_bytes: bytes = b""
     """Empty for a bundle that is only simulated."""
+    valid_from: ClassVar[Height] = 0
+    is_encrypted: ClassVar[bool] = False
 
     @property
     def is_plain(self) -> bool:
@@ -156,6 +172,18 @@ class EvmBundle:
     def get_max_cost(self, transaction: Transaction) -> int:
         """Return the wei that a sender needs in advance. A leg's value may come from an earlier leg (A31)."""
         return transaction.gas * transaction.max_fee_per_gas + transaction.value * self.is_plain
+
+    def compute_reservation(self, nonce: Nonce, parameters: Parameters) -> int:
+        """Return the wei that the sender of the transaction with this nonce needs in advance."""
+        return self.get_max_cost(self.get_transaction(nonce))
+
+    @property
+    def expiry(self) -> Expiry:
+        return Expiry(time_ms=None if self.is_plain else (self.terms.valid_until + 1) * 1_000)
+
+    def check(self, state: AdmissionState, next_sequence: int, reserved: Mapping[bytes, int]) -> Rejection | None:
+        """Like `SignedBundle.check`. The accounts' own nonces take the place of `next_sequence`."""
+        return state.check_evm_bundle(self, reserved)
 
     @cached_property
     def decoded_bytes(self) -> int:

@@ -10,7 +10,7 @@ Its result depends only on the bytes and the genesis, so all nodes agree on it a
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeAlias
 
@@ -37,11 +37,18 @@ from sequencer.protocol.items.bundle import ACCUSE, SET_KEYS, Bundle, BundleHead
 from sequencer.protocol.items.bundle_checks import check_bundle
 from sequencer.protocol.items.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, get_declared_gas
-from sequencer.protocol.items.evm_bundle import EVM_BUNDLE_KIND, EvmBundle, check_evm_item, peek_evm_bundle_id
+from sequencer.protocol.items.evm_bundle import (
+    EVM_BUNDLE_KIND,
+    AdmissionState,
+    EvmBundle,
+    check_evm_item,
+    peek_evm_bundle_id,
+)
+from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
-from sequencer.protocol.primitives import Digest, Epoch, Nonce, PublicKey, Signature
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS, Parameters
+from sequencer.protocol.primitives import Digest, Epoch, Expiry, Height, Nonce, PublicKey, Signature
 from sequencer.protocol.signing import decode_signers
 
 
@@ -96,6 +103,36 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
     def nonces(self) -> tuple[Nonce, ...]:
         """The sequence number that the bundle consumes."""
         return (((self.bundle.payer, self.bundle.channel), self.bundle.sequence),)
+
+    @property
+    def valid_from(self) -> Height:
+        """The first height that can admit the bundle."""
+        return self.bundle.valid_from
+
+    @property
+    def expiry(self) -> Expiry:
+        return Expiry(height=self.bundle.valid_until)
+
+    @property
+    def is_encrypted(self) -> bool:
+        return self.bundle.is_encrypted
+
+    @property
+    def gas(self) -> int:
+        """The gas that an encrypted bundle declares for its plaintext. Any other bundle of operations needs none."""
+        return get_declared_gas(self.bundle) if self.bundle.is_encrypted else 0
+
+    def compute_reservation(self, nonce: Nonce, parameters: Parameters) -> int:
+        """Return the most that the bundle can take from its payer's fee balance."""
+        return compute_max_fee(self.bundle, parameters) + self.bundle.value
+
+    def check(self, state: AdmissionState, next_sequence: int, reserved: Mapping[bytes, int]) -> Rejection | None:
+        """Return why the next block would reject the bundle once its predecessors have run (A3).
+
+        `next_sequence` is the lowest unused number of its channel, and `reserved` what each payer needs before it.
+        """
+        bundle, expected = self.bundle, max(self.bundle.sequence, next_sequence)
+        return state.check_admission(bundle, state.height + 1, expected, reserved.get(bundle.payer, 0))
 
     @cached_property
     def decoded_bytes(self) -> int:
@@ -172,7 +209,8 @@ class _AccusationItem(WireStruct, frozen=True, tag=ACCUSATION_KIND, tag_field="k
 
 
 ClientItem: TypeAlias = SignedBundle | EvmBundle
-"""An item that clients submit and mempools hold."""
+"""An item that clients submit and mempools hold. Both kinds have the members that a mempool needs: `id`, `nonces`,
+`valid_from`, `expiry`, `gas`, `is_encrypted`, `compute_reservation` and `check`."""
 CheckedEntry: TypeAlias = ClientItem | ListedEntry | Rejection
 """An inbox entry. A forced item stands for its entry."""
 

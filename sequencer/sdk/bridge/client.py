@@ -8,7 +8,7 @@ from typing import Self, TypeAlias
 
 import anyio
 
-from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
@@ -60,7 +60,7 @@ class Bridge:
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
-        if len(address) != (size := ADDRESS_BYTES if target.vm == EVM_VM else 32):
+        if len(address) != (size := ADDRESS_BYTES if target.is_embedded_evm else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.set_exit(key, recipient, get_address(key))
@@ -117,8 +117,8 @@ class Bridge:
         On an EVM rollup, `owner` is a secp256k1 private key.
         """
         target = self._get_rollup(rollup)
-        if isinstance(owner, Account) == (target.vm == EVM_VM):
-            needed = "a secp256k1 key" if target.vm == EVM_VM else "an Ed25519 account"
+        if isinstance(owner, Account) == target.is_embedded_evm:
+            needed = "a secp256k1 key" if target.is_embedded_evm else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         if isinstance(owner, Account):
             return _require_commit(await self.client.withdraw(owner, rollup, payee, gwei)).decided_height
@@ -151,7 +151,7 @@ class Bridge:
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
-        if rollup.kind is not RollupKind.EMBEDDED or not (rollup.vm == EVM_VM or has_balances(rollup)):
+        if rollup.kind is not RollupKind.EMBEDDED or not (rollup.is_embedded_evm or has_balances(rollup)):
             raise LocalError(f"rollup: {name} has no bridge; choose an embedded rollup that has balances or an EVM")
         return rollup
 

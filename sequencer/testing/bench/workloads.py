@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from sequencer.protocol.chain.genesis import DATA_VM, Genesis
+from sequencer.protocol.chain.genesis import Genesis, LegFormat
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
@@ -58,7 +58,7 @@ class BenchTraffic:
         builder = BundleBuilder(self._genesis)
         weight = 1
         for rollup in self._genesis.rollups:
-            if rollup.vm == DATA_VM:
+            if rollup.leg_format is LegFormat.DATA:
                 weight = min(max_weight, MAX_ENTRIES_PER_TX)
                 builder.add_data(rollup.name, payer, [self._random.randbytes(ENTRY_BYTES) for _ in range(weight)])
             else:

@@ -17,6 +17,7 @@ from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
 from sequencer.protocol.host.effects import Effect, StoreExecution
 from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.protocol.host.peer_messages import DecryptionShares
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Condition, Equals, Leg, Operation
 from sequencer.protocol.items.encrypted_bundle import compute_label, get_declared_gas, unpad
 from sequencer.protocol.items.item import SignedBundle
@@ -26,7 +27,6 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.host import BoundedDict
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
-from sequencer.vm.builtin.transfer import make_balance_key
 
 MAX_CIPHERTEXTS_TRIED = 16
 """Every received share is tried on this many of the newest ciphertexts."""

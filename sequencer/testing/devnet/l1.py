@@ -11,7 +11,7 @@ import trio
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import get_address
@@ -110,7 +110,7 @@ async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_sec
 
 def _list_recipients(network: NetworkSpec) -> Iterator[tuple[RollupId, bytes]]:
     for rollup in network.genesis.rollups:
-        if rollup.vm == EVM_VM:
+        if rollup.is_embedded_evm:
             yield from ((rollup.id, get_address(derive_key(index))) for index in range(ACCOUNT_COUNT))
         elif rollup.kind is RollupKind.EMBEDDED and has_balances(rollup):
             yield from ((rollup.id, account.address) for account in network.accounts if account.name in USER_ACCOUNTS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.primitives import Digest
@@ -36,7 +36,7 @@ class SampleSender:
             ClientError: The nodes at `urls` are unreachable or refuse the bundle.
         """
         ledgers = [each.name for each in self._genesis.rollups if "transfer" in find_standard_operations(each)]
-        chains = [each.name for each in self._genesis.rollups if each.vm == EVM_VM]
+        chains = [each.name for each in self._genesis.rollups if each.is_embedded_evm]
         choices = [(send, names) for send, names in ((self._pay_gold, ledgers), (self._pay_ether, chains)) if names]
         if not choices:
             raise LocalError("a sample bundle needs a rollup with the VM transfer, amm or evm; add one to --rollups")

@@ -22,6 +22,7 @@ from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import MAX_CHANNEL, AtLeast, Operation
 from sequencer.protocol.items.evm_bundle import EvmBundle, check_evm_item
 from sequencer.protocol.items.outcome import Status
@@ -37,7 +38,6 @@ from sequencer.testing.load.payments import SENDERS, sign_payments
 from sequencer.testing.load.tracker import LoadReport
 from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx
 from sequencer.testing.rpc import call
-from sequencer.vm.builtin.transfer import make_balance_key
 from sequencer.vm.discovery import find_standard_operations
 
 OTHER_ASSET = "silver"

@@ -6,7 +6,7 @@ it (A20), so the engine only needs to check at startup that the genesis supply f
 
 from __future__ import annotations
 
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account
@@ -23,7 +23,7 @@ from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
 def _holds_ether(rollup: Rollup) -> bool:
-    if rollup.vm != EVM_VM:
+    if not rollup.is_embedded_evm:
         return sum_assets(rollup.state)[ETHER] > 0
     state = dict(rollup.state)
     return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))

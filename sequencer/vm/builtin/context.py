@@ -12,7 +12,7 @@ from typing import TypeAlias, TypeVar
 from msgspec import Struct, field
 
 from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.items.assets import OUTBOX_PREFIX
+from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_outbox_key
 from sequencer.protocol.items.bundle import AccessMode
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.primitives import Address, Digest, RollupId, StateValue
@@ -29,11 +29,6 @@ NO_BLOCK = BlockContext(0, 0)
 """Stands for the block when the keys of a leg are traced."""
 
 _T = TypeVar("_T", int, str, bytes)
-
-
-def make_outbox_key(message_id: Digest) -> str:
-    """Return the key under which the source rollup stores an undelivered message."""
-    return OUTBOX_PREFIX + message_id.hex()
 
 
 class LegOrigin(Struct, frozen=True):

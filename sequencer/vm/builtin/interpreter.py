@@ -9,27 +9,24 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.items.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
-from sequencer.protocol.primitives import Digest, RollupId
-from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import StateTree, Writes
-from sequencer.vm.builtin import transfer
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin.conditions import check_condition
-from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value, make_outbox_key
+from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value
 from sequencer.vm.builtin.tracing import trace_access
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
+from sequencer.vm.journal_vm import JournalVM
 
 
-class BuiltinVM:
+class BuiltinVM(JournalVM):
     """Interprets legs on a journal. `VM` documents the methods."""
 
     def __init__(self, operations: OperationTable, destinations: Collection[RollupId], state: StateTree) -> None:
         """Start from `state`. `destinations` are the rollups that can receive cross-rollup messages."""
+        super().__init__(state)
         self._operations = operations
         self._destinations = destinations
-        self._journal = Journal(state)
 
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
@@ -61,44 +58,6 @@ class BuiltinVM:
 
     def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
         return trace_access(leg, self._operations)
-
-    def credit_message(self, message: CrossRollupMessage) -> None:
-        key = transfer.make_balance_key(message.asset, message.to)
-        balance = self._journal.get(key)
-        # Reserves keep committed balances within a u64 (A24), but speculation can assume a mint that will abort.
-        self._journal.set(key, min((balance if isinstance(balance, int) else 0) + message.amount, U64_MAX))
-
-    def remove_message(self, message_id: Digest) -> None:
-        self._journal.set(make_outbox_key(message_id), None)
-
-    def checkpoint(self) -> int:
-        return self._journal.checkpoint()
-
-    def revert(self, checkpoint: int) -> None:
-        self._journal.revert(checkpoint)
-
-    def get_writes_since(self, checkpoint: int) -> Writes:
-        return self._journal.get_writes_since(checkpoint)
-
-    def get_growth_since(self, checkpoint: int) -> int:
-        return sum(self._journal.list_growth_since(checkpoint))
-
-    def apply_writes(self, writes: Writes) -> None:
-        for key, value in writes.items():
-            self._journal.set(key, value)
-
-    def end_block(self, block: BlockContext) -> None:
-        """Do nothing, because built-in VMs have no blocks of their own."""
-
-    def flush(self) -> Writes:
-        return self._journal.flush()
-
-    @property
-    def state_root(self) -> Digest:
-        return self._journal.base.root
-
-    def snapshot(self) -> StateTree:
-        return self._journal.base
 
 
 def _make_failure(origin: LegOrigin, step: str, revert: Revert) -> LegFailure:

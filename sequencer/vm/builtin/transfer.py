@@ -6,6 +6,7 @@ Alternatively, `send` debits the sender now and creates a message that credits t
 
 from __future__ import annotations
 
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import SEND
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.primitives import Address
@@ -18,11 +19,6 @@ from sequencer.vm.builtin.context import (
     parse_argument,
     parse_asset,
 )
-
-
-def make_balance_key(asset: str, address: Address) -> str:
-    """Return the key of an address's balance of one asset."""
-    return f"balance/{asset}/{address.hex()}"
 
 
 def debit(context: LegContext, asset: str, amount: int) -> None:

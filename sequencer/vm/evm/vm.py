@@ -22,9 +22,9 @@ from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.evm.execution import Environment, Execution, Interpreter, Sliced, TransientStorage
 from sequencer.vm.interface import BlockContext, VMFactory
+from sequencer.vm.journal_vm import JournalVM
 
 EMPTY_BLOCK_SECONDS = 2
 """An idle rollup seals a block this often, so that confirmations and deadlines advance."""
@@ -50,11 +50,11 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
     return state.update(dict(layout.list_head_entries(header)))
 
 
-class EvmVM(BuiltinVM):
+class EvmVM(JournalVM):
     """Runs transactions on a journal. It has no operations, and bundles of operations cannot address it (A29)."""
 
     def __init__(self, rollup: Rollup, parameters: Parameters, interpreter: Interpreter, state: StateTree) -> None:
-        super().__init__({}, (), state)
+        super().__init__(state)
         self.rollup = rollup
         self.state: layout.State = self._journal
         """The current state, including buffered writes."""

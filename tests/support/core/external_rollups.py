@@ -12,6 +12,7 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import Ed25519Signer, Verifier, verify_ed25519
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import (
     Attestation,
     ExecutorCertificate,
@@ -30,7 +31,6 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.vm.builtin.transfer import make_balance_key
 from tests.support.core.execution import (
     ALICE,
     BOB,

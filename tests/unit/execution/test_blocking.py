@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, NonceIs, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import BundleBuilder, operation
 from sequencer.vm.builtin.interpreter import BuiltinVM
-from sequencer.vm.builtin.transfer import make_balance_key
 from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BETA, BOB, CAROL, FEE_BALANCE, make_leg, transfer
 from tests.support.core.external_rollups import (
     DELTA,

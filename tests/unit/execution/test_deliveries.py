@@ -8,13 +8,12 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging import deliveries
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import make_outbox_key, sum_assets
 from sequencer.protocol.items.bundle import Bundle, Operation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
-from sequencer.vm.builtin.context import make_outbox_key
 from tests.support.core.execution import (
     ALICE,
     ALPHA,

@@ -10,7 +10,7 @@ import pytest
 
 from sequencer.execution.engine.commitments import EMPTY_ROOT
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import make_balance_key, make_outbox_key, sum_assets
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import MessageDelivery
@@ -18,8 +18,6 @@ from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.attestation.speculation import Speculation
-from sequencer.vm.builtin.context import make_outbox_key
-from sequencer.vm.builtin.transfer import make_balance_key
 from tests.support.core.execution import ALPHA, BALANCE, BOB, get_message_id, make_leg, transfer
 from tests.support.core.external_rollups import (
     DECIDE_WITHIN,

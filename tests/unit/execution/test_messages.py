@@ -20,20 +20,14 @@ from sequencer.execution.messaging.deliveries import (
 )
 from sequencer.execution.messaging.outbox import Outbox, OutboxTracker
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import make_outbox_key, sum_assets
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
-from sequencer.vm.builtin.context import (
-    LegContext,
-    LegOrigin,
-    Revert,
-    Value,
-    make_outbox_key,
-)
+from sequencer.vm.builtin.context import LegContext, LegOrigin, Revert, Value
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factories
 from tests.support.core.execution import (
     ALICE,

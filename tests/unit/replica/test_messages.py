@@ -10,12 +10,11 @@ import pytest
 from sequencer.ordering.mempool.ranking import compute_rank
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.host import effects as out
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import make_balance_key, sum_assets
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest
-from sequencer.vm.builtin.transfer import make_balance_key
 from tests.support.core.committee import make_payer
 from tests.support.core.execution import get_message_id
 from tests.support.core.executors import ALPHA, EXECUTORS, GAMMA, GENESIS

@@ -12,12 +12,12 @@ from sequencer.api.results import DevAccount
 from sequencer.protocol.chain.genesis import ANVIL_VM, EVM_VM
 from sequencer.protocol.codec import convert
 from sequencer.protocol.crypto.signatures import Ed25519Signer
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import validate_key
 from sequencer.protocol.primitives import Address, StateValue, StoredValue
 from sequencer.sdk.faucet import FAUCET_ACCOUNT
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from sequencer.vm.builtin.amm import make_reserve_key, swap
-from sequencer.vm.builtin.transfer import make_balance_key
 from sequencer.vm.discovery import load_vm, report_plugin_errors
 
 USER_ACCOUNTS = ("alice", "bob", "carol", "dave")

@@ -17,10 +17,9 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.protocol.items.assets import sum_assets
+from sequencer.protocol.items.assets import make_balance_key, sum_assets
 from sequencer.testing.devnet.genesis.accounts import ASSETS, USER_BALANCE, USER_FEE_BALANCE
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
-from sequencer.vm.builtin.transfer import make_balance_key
 from sequencer.vm.registry import has_balances
 
 _AMOUNT = re.compile(r"(?:fees|(?P<rollup>[^/]+)/(?P<asset>[A-Za-z0-9]{1,16}))=(?P<amount>[1-9][0-9]{0,19})")

@@ -13,12 +13,12 @@ from sequencer.node.home.home import compute_peer_ids, read_home
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.assets import make_balance_key
 from sequencer.testing.devnet.configs import write_homes
 from sequencer.testing.devnet.genesis import accounts
 from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.vm.builtin.amm import make_reserve_key
-from sequencer.vm.builtin.transfer import make_balance_key
 
 CONFIG = DevnetConfig(4, DEFAULT_ROLLUPS, 42)
 
