@@ -9,10 +9,15 @@ from collections import Counter
 from collections.abc import Generator, Iterator
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
 from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
+
+# A busy machine must not fail a test, and a failure must be reproducible.
+settings.register_profile("tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
+settings.load_profile("tests")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -136,7 +136,7 @@ SEEDS = st.integers(0, 2**32 - 1)
 BLOCKS = 24
 
 
-@settings(max_examples=40, derandomize=True, deadline=None)
+@settings(max_examples=40)
 @given(SEEDS)
 def test_A4_A8_validator_executor_and_restarting_node_agree_on_an_adversarial_log(seed: int) -> None:
     check_log(seed)

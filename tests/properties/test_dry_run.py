@@ -40,7 +40,7 @@ def execute(harness: EngineHarness, item: tuple[bytes, CheckedItem]) -> Result:
     return result.status, result.reason, result.fee, failures
 
 
-@settings(max_examples=12, derandomize=True, deadline=None)
+@settings(max_examples=12)
 @given(SEEDS)
 def test_A8_dry_run_equals_execution(seed: int) -> None:
     harness = EngineHarness()

@@ -26,7 +26,7 @@ CONTROL_SEEDS = range(25)
 """Each mutant must be detected by one of these seeds."""
 
 
-@settings(max_examples=80, derandomize=True, deadline=None)
+@settings(max_examples=80)
 @given(SEEDS)
 def test_A4_A8_A17_random_log_matches_the_reference_and_preserves_all_invariants(seed: int) -> None:
     check_log(seed)
@@ -43,7 +43,7 @@ def test_random_logs_cover_every_kind_of_result() -> None:
     assert seen["COMMIT"] > sum(seen.values()) // 4
 
 
-@settings(max_examples=15, derandomize=True, deadline=None)
+@settings(max_examples=15)
 @given(SEEDS)
 def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
     log = make_log(seed)
@@ -54,7 +54,7 @@ def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
     assert harnesses[0].blocks == harnesses[1].blocks == harnesses[2].blocks
 
 
-@settings(max_examples=15, derandomize=True, deadline=None)
+@settings(max_examples=15)
 @given(SEEDS)
 def test_R1_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
     log, cut = make_log(seed), Random(seed).randrange(10)

@@ -78,8 +78,6 @@ def test_A8_A9_A11_A17_random_logs_preserve_all_invariants(external: tuple[int, 
         settings=settings(
             max_examples=CASES_EACH,
             stateful_step_count=8,
-            derandomize=True,
-            deadline=None,
             suppress_health_check=list(HealthCheck),
         ),
     )

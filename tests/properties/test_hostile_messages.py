@@ -142,13 +142,13 @@ def test_G4_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(nam
             receive(data, get_channel(message))
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=300)
 @given(st.binary(max_size=400), st.sampled_from(Channel))
 def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, channel: Channel) -> None:
     receive(data, channel)
 
 
-@settings(max_examples=300, derandomize=True, deadline=None)
+@settings(max_examples=300)
 @given(st.sampled_from(sorted(SAMPLES)), st.data())
 def test_G4_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataObject) -> None:
     whole = encode_message(SAMPLES[name])

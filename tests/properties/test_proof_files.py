@@ -20,7 +20,7 @@ def edit(data: bytes, edits: list[tuple[int, int, bytes]]) -> bytes:
     return data
 
 
-@settings(max_examples=400, derandomize=True, deadline=None)
+@settings(max_examples=400)
 @given(st.sampled_from(sorted(GENUINE)), EDITS)
 def test_edited_file_is_rejected_unless_it_equals_the_original(name: str, edits: list[tuple[int, int, bytes]]) -> None:
     genuine, edited = GENUINE[name], edit(GENUINE[name], edits)
@@ -32,7 +32,7 @@ def test_edited_file_is_rejected_unless_it_equals_the_original(name: str, edits:
     assert (edited, verified) == (genuine, verify(genuine))
 
 
-@settings(max_examples=200, derandomize=True, deadline=None)
+@settings(max_examples=200)
 @given(st.sampled_from(sorted(GENUINE)), st.sampled_from(sorted(GENUINE)), st.integers(0, 4_000))
 def test_splice_of_two_files_is_rejected_unless_it_equals_one_of_them(name: str, other: str, offset: int) -> None:
     at = offset % len(GENUINE[name])

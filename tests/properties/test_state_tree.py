@@ -26,7 +26,7 @@ def apply_all(batches: list[dict[str, StateValue | None]]) -> tuple[StateTree, d
     return tree, {key: value for key, value in state.items() if value is not None}
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=150)
 @given(WRITES, st.randoms(use_true_random=False))
 def test_root_is_independent_of_write_order_and_batching(
     batches: list[dict[str, StateValue | None]], random: Random
@@ -40,7 +40,7 @@ def test_root_is_independent_of_write_order_and_batching(
     assert tree.root == build_tree(entries).root == one_by_one.root
 
 
-@settings(max_examples=60, derandomize=True, deadline=None)
+@settings(max_examples=60)
 @given(WRITES)
 def test_every_key_has_a_membership_or_absence_proof(batches: list[dict[str, StateValue | None]]) -> None:
     tree, state = apply_all(batches)
@@ -50,7 +50,7 @@ def test_every_key_has_a_membership_or_absence_proof(batches: list[dict[str, Sta
         assert proof.compute_root(key) == tree.root
 
 
-@settings(max_examples=60, derandomize=True, deadline=None)
+@settings(max_examples=60)
 @given(WRITES, st.integers(0, 219), st.integers(1, 2**64 - 1))
 def test_proof_with_a_forged_value_does_not_verify(
     batches: list[dict[str, StateValue | None]], number: int, forged_value: int

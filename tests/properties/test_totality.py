@@ -104,7 +104,7 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
     return tuple(legs)
 
 
-@settings(max_examples=80, derandomize=True, deadline=None)
+@settings(max_examples=80)
 @given(st.lists(make_legs(), min_size=1, max_size=6))
 def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
     harness, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
@@ -114,7 +114,7 @@ def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[
     assert_equal_states(harness, reference)
 
 
-@settings(max_examples=50, derandomize=True, deadline=None)
+@settings(max_examples=50)
 @given(make_legs())
 def test_decoded_item_re_encodes_to_the_same_bytes(legs: tuple[Leg, ...]) -> None:
     harness = EngineHarness(HOSTILE)
@@ -123,7 +123,7 @@ def test_decoded_item_re_encodes_to_the_same_bytes(legs: tuple[Leg, ...]) -> Non
     assert checked.item_bytes == item == SignedBundle(checked.bundle, checked.signatures).item_bytes
 
 
-@settings(max_examples=150, derandomize=True, deadline=None)
+@settings(max_examples=150)
 @given(st.lists(st.binary(max_size=300), max_size=5))
 def test_A4_arbitrary_bytes_are_inadmissible(items: list[bytes]) -> None:
     harness = EngineHarness()

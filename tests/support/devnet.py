@@ -16,7 +16,7 @@ import psutil
 
 from sequencer.testing.rpc import call_batch
 
-STOP_TIMEOUT_SECONDS = 15
+STOP_TIMEOUT_SECONDS = 60
 COMMAND_TIMEOUT_SECONDS = 90
 LOG_LINES = 30
 

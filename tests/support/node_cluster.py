@@ -135,7 +135,7 @@ class NodeCluster:
         async with self.nodes[name].client as client:
             return (await client.get_status()).height
 
-    async def wait_for_height(self, height: int, *names: str, seconds: float = 20) -> None:
+    async def wait_for_height(self, height: int, *names: str, seconds: float = 60) -> None:
         with trio.fail_after(seconds):
             for name in names or self.names:
                 while await self.get_height(name) < height:

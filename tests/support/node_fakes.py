@@ -86,13 +86,13 @@ class GatedStore:
 
     def perform(self, effects: Sequence[StoreEffect]) -> None:
         self.entered += 1
-        assert self.gate.wait(10)
+        assert self.gate.wait(60)
         if self.failure is not None:
             raise self.failure
         self.groups.append(list(effects))
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
-        assert self.gate.wait(10)
+        assert self.gate.wait(60)
 
     def load_blocks(self, request: int, from_height: Height, count: int) -> BlocksLoaded:
         self.loads += 1

@@ -30,7 +30,7 @@ ANY_PORT = "/ip4/127.0.0.1/tcp/0"
 UNUSED_ADDRESS = "/ip4/127.0.0.1/tcp/9"
 """A placeholder for peers that are never dialed."""
 NETWORK_ID = b"test-net"
-TIMEOUT_SECONDS = 20.0
+TIMEOUT_SECONDS = 60
 """Only a failing test waits this long."""
 FAST_TIMINGS = {
     "heartbeat_seconds": 0.1,

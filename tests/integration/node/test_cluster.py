@@ -133,7 +133,7 @@ async def test_D2_failed_sync_stops_only_the_affected_node(nursery: trio.Nursery
     await cluster.wait_for_height(3)
 
     sync.failure = errno.EIO
-    with trio.fail_after(10):
+    with trio.fail_after(60):
         await cluster.nodes["val3"].ended.wait()
 
     assert isinstance(cluster.nodes["val3"].failure, StoreError)

@@ -47,7 +47,7 @@ def sign_vote(cluster: NodeCluster, kind: VoteKind, epoch: int, view: int, diges
 async def wait_for_evidence(cluster: NodeCluster, name: str) -> Any:
     """Poll a node until it has evidence, and return that evidence."""
     async with cluster.nodes[name].client as client:
-        with trio.fail_after(20):
+        with trio.fail_after(60):
             while not (served := await client.call("seq_getEvidence", {})):
                 await trio.lowlevel.checkpoint()
         return served

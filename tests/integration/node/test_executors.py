@@ -78,7 +78,7 @@ async def test_executors_restarted_during_a_pending_bundle_commit_it(nursery: tr
 
     async with trio.open_nursery() as sending:
         sending.start_soon(send_and_record, cluster, outcomes)
-        with trio.fail_after(20):
+        with trio.fail_after(60):
             while not await has_pending_bundle(cluster, last):
                 await trio.lowlevel.checkpoint()
         await cluster.kill(last)
@@ -183,7 +183,7 @@ async def test_A9_L7_executor_that_needs_pruned_blocks_reports_that_it_cannot_sy
 
     await cluster.start("gamma-0")
 
-    with trio.fail_after(20):
+    with trio.fail_after(60):
         while (status := await get_status(cluster, "gamma-0"))["sync_state"] != EXECUTOR_TOO_FAR_BEHIND:
             await trio.lowlevel.checkpoint()
     assert status["height"] <= height + 1

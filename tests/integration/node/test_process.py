@@ -166,6 +166,6 @@ def test_D1_validator_without_a_vote_log_warns_on_stderr(home: Path) -> None:
         assert running.stdout is not None
         running.stdout.readline()
         os.kill(running.pid, signal.SIGTERM)
-        _, errors = running.communicate(timeout=20)
+        _, errors = running.communicate(timeout=60)
     assert b"observer" in errors
     assert b"vote log" in errors

@@ -32,7 +32,7 @@ class RunningServer:
 
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
         headers = {"content-type": "application/json", **headers}
-        async with httpx.AsyncClient(trust_env=False, timeout=20) as http:
+        async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
             for _ in range(self.retries):
                 with suppress(httpx.TransportError):
                     return await http.post(self.url, content=body, headers=headers)

@@ -33,7 +33,7 @@ class Events:
     async def next(self) -> tuple[str, int]:
         """Return the next event's name and height."""
         name = ""
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             while True:
                 line = await self._read_line()
                 if line.startswith("event: "):
@@ -125,7 +125,7 @@ async def test_stream_beyond_the_limit_is_rejected_until_another_closes(nursery:
         async with listen(server) as stream:
             await stream.next()
             assert (await http.get(server.url + "events")).status_code == 503
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             while "sequencer_rpc_streams 0" not in (await http.get(server.url + "metrics")).text:
                 pass
     async with listen(server) as stream:

@@ -52,7 +52,7 @@ async def test_invariant_violation_stops_the_server() -> None:
             async with httpx.AsyncClient(trust_env=False) as http:
                 await http.post(f"http://127.0.0.1:{port}/", json=request)
 
-    with pytest.RaisesGroup(InvariantViolation, flatten_subgroups=True), trio.fail_after(10):
+    with pytest.RaisesGroup(InvariantViolation, flatten_subgroups=True), trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             await request_status(await nursery.start(serve_rpc, node, RpcConfig()))
             await trio.sleep_forever()

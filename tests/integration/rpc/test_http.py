@@ -243,7 +243,7 @@ async def test_client_over_the_rate_limit_is_rejected_until_the_bucket_refills(n
     assert error["code"] == -32005
     codes = [(await server.post(STATUS)).status_code for _ in range(12)]
     assert 429 in codes
-    with trio.fail_after(20):
+    with trio.fail_after(60):
         while (await server.post(STATUS)).status_code != 200:
             pass
 

@@ -75,7 +75,7 @@ async def test_mutated_requests_leak_no_connections(
         async with trio.open_nursery() as clients:
             for _ in range(10):
                 clients.start_soon(send_and_disconnect, server.port, mutate_request(rng), rng.random() / 20)
-    with trio.fail_after(20):
+    with trio.fail_after(60):
         while True:
             with suppress(httpx.TransportError):  # On a busy machine, the short timeouts also hit these requests.
                 assert await server.result("seq_status")

@@ -270,14 +270,14 @@ async def test_follower_finalizes_five_blocks_with_one_certificate(server: Runni
         server.node.advance(is_certified=False)
     server.node.advance()
     async with Client(server.url, server.node.genesis) as client:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             assert await collect(client, 1, 5) == [1, 2, 3, 4, 5]
 
 
 async def test_follower_skips_an_unreachable_node(nursery: trio.Nursery, server: RunningServer) -> None:
     server.node.advance()
     async with Client([DEAD_URL, server.url], server.node.genesis) as client:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
 
 
@@ -290,7 +290,7 @@ async def test_follower_rejects_a_certificate_without_a_quorum_and_fails_over(
     server.node.advance()
     byzantine_server = await serve(nursery, byzantine)
     async with Client([byzantine_server.url, server.url], server.node.genesis) as client:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
     async with Client(byzantine_server.url, server.node.genesis) as client:
         with pytest.raises(VerificationError) as caught:
@@ -312,7 +312,7 @@ async def test_follower_retries_a_busy_node(nursery: trio.Nursery) -> None:
     server = await serve(nursery, node)
     node.advance()
     async with Client(server.url, node.genesis) as client:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
 
 

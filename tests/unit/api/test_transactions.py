@@ -71,14 +71,14 @@ BUNDLES = st.builds(
 SIGNATURES = st.lists(st.binary(min_size=64, max_size=64), min_size=1, max_size=3).map(tuple)
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
 def test_object_form_round_trips_to_the_same_bytes(signed: SignedBundle) -> None:
     text = json.dumps(transaction_to_json(signed, GENESIS)).encode()
     assert read_item(parse_json(text), GENESIS) == signed.item_bytes
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
 def test_raw_form_is_passed_through_unchanged(signed: SignedBundle) -> None:
     assert read_item({"item": "0x" + signed.item_bytes.hex()}, GENESIS) == signed.item_bytes
@@ -99,7 +99,7 @@ def list_fields(value: object) -> list[tuple[Any, Any]]:
     return fields
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=40)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES), st.integers(0, 10_000), ANY_JSON)
 def test_arbitrary_field_value_is_accepted_or_rejected_with_a_path(
     signed: SignedBundle, index: int, value: object

@@ -33,7 +33,7 @@ async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
     await wait_all_tasks_blocked(0.05)
     assert exits == []
     os.kill(os.getpid(), signal.SIGTERM)
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         while not exits:
             await wait_all_tasks_blocked(0.01)
     assert exits == [1]

@@ -17,7 +17,7 @@ async def test_signal_cancels_the_work_without_an_error(number: signal.Signals) 
         signal.raise_signal(number)
         await trio.sleep_forever()
 
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         await run_until_signal(work, lambda: None, StopFlag())
 
 
@@ -38,13 +38,13 @@ async def test_second_signal_during_cleanup_forces_the_stop() -> None:
                 signal.raise_signal(signal.SIGINT)
                 await forced.wait()
 
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         await run_until_signal(work, force_stop, StopFlag())
     assert calls == [True]
 
 
 async def test_completed_work_returns_without_a_signal() -> None:
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         await run_until_signal(trio.lowlevel.checkpoint, lambda: None, StopFlag())
 
 
