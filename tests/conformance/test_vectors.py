@@ -21,6 +21,7 @@ def test_node_computes_the_expected_output(handler: str, case: VectorCase) -> No
     assert json.loads(json.dumps(NODE_HANDLERS[handler](case.input))) == case.expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SPEC_HANDLERS)
 def test_regenerating_a_vector_file_changes_no_byte(name: str) -> None:
     is_current = render_vectors(SPEC_HANDLERS[name]) == (DEFAULT_DIRECTORY / f"{name}.json").read_text()

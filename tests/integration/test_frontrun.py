@@ -29,12 +29,13 @@ from sequencer.sdk.client import Client
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 FULL = "full0"
 SECRET, PUBLIC = b"the content of an encrypted bundle", b"the content of a plain bundle"
 MAX_SECONDS = 60
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_H7_sandwiching_validator_gains_from_plain_swaps_and_from_none_of_100_encrypted_ones(
     capsys: pytest.CaptureFixture[str],

@@ -34,6 +34,8 @@ from sequencer.protocol.primitives import RollupId
 from tests.support.core.execution import ACCOUNTS, ALPHA, BETA, BOB, FEE_BALANCE, GAMMA, make_leg, set_key, transfer
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, declare
 
+pytestmark = pytest.mark.slow
+
 ROLLUPS = (ALPHA, BETA, GAMMA, DELTA, EPSILON)
 EXTERNAL = (DELTA, EPSILON)
 KEYS = ("kv/a", "kv/b", "kv/c")

@@ -14,6 +14,8 @@ from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import ValidatorIndex, View
 from tests.support.core.consensus_adversary import BYZANTINE, AdversarialRun, HonestValidator
 
+pytestmark = pytest.mark.slow
+
 SEEDS = 30
 CONTROL_SEEDS = 200
 """The number of seeds within which each mutant must be caught."""

@@ -11,6 +11,8 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing.simulation.log_fuzzer.generator import LogGenerator, draw_config
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("has_false_verdicts", [False, True])
 def test_A11_commitments_equal_those_of_the_specification(has_false_verdicts: bool) -> None:

@@ -6,6 +6,8 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
+import pytest
+
 from sequencer.protocol.items.bundle import Bundle, HeightWindow, Leg, NonceIs
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
@@ -13,6 +15,8 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
 from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, Item, write_leg
+
+pytestmark = pytest.mark.slow
 
 
 def draw_data_leg(random: Random) -> Leg:

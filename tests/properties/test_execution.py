@@ -26,12 +26,14 @@ CONTROL_SEEDS = range(25)
 """Each mutant must be detected by one of these seeds."""
 
 
+@pytest.mark.slow
 @settings(max_examples=80)
 @given(SEEDS)
 def test_A4_A8_A17_random_log_matches_the_reference_and_preserves_all_invariants(seed: int) -> None:
     check_log(seed)
 
 
+@pytest.mark.slow
 def test_random_logs_cover_every_kind_of_result() -> None:
     seen = check_logs(range(60))
     reasons = {"COMMIT", "MALFORMED", "WRONG_CHAIN", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE", "SEQUENCE_USED"}
@@ -43,6 +45,7 @@ def test_random_logs_cover_every_kind_of_result() -> None:
     assert seen["COMMIT"] > sum(seen.values()) // 4
 
 
+@pytest.mark.slow
 @settings(max_examples=15)
 @given(SEEDS)
 def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
@@ -54,6 +57,7 @@ def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
     assert harnesses[0].blocks == harnesses[1].blocks == harnesses[2].blocks
 
 
+@pytest.mark.slow
 @settings(max_examples=15)
 @given(SEEDS)
 def test_R1_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
@@ -101,6 +105,7 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     target, attribute, mutant = MUTANTS[name]

@@ -12,6 +12,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from sequencer.testing.simulation.log_fuzzer.case import NODES, SUBSETS, Case, run_case
 from sequencer.testing.simulation.log_fuzzer.generator import CaseConfig
 
+pytestmark = pytest.mark.slow
+
 CASES_EACH = 50
 """Number of cases for each set of external rollups."""
 EXTERNAL_SETS = ((1, 2, 3), (1, 2), (2, 3), (1, 3), (3,), (1,))
@@ -68,7 +70,6 @@ class CaseMachine(RuleBasedStateMachine):
             self.case.finish(SUBSETS[self.case.generator.height % len(SUBSETS)])
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("external", EXTERNAL_SETS, ids=lambda external: "".join(map(str, external)))
 def test_A8_A9_A11_A17_random_logs_preserve_all_invariants(external: tuple[int, ...]) -> None:

@@ -6,7 +6,11 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.repository import ROOT
+
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 from tests.support.core.execution import EngineHarness

@@ -117,6 +117,7 @@ def test_every_message_type_has_a_sample() -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(SAMPLES))
 def test_G4_message_with_any_field_replaced_is_rejected_or_harmless(name: str) -> None:
     message = SAMPLES[name]

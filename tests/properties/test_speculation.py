@@ -20,6 +20,8 @@ from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
 from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
 from sequencer_spec.execution.legs import get_inputs
 
+pytestmark = pytest.mark.slow
+
 CASES = 14
 BLOCKS = 12
 

@@ -17,6 +17,8 @@ from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 
+pytestmark = pytest.mark.slow
+
 
 def test_coordinator_commits_more_bundles_than_every_baseline_under_contention(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

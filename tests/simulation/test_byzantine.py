@@ -31,6 +31,7 @@ def test_every_behaviour_is_registered() -> None:
                     assert (BEHAVIOURS | VALIDATOR_BEHAVIOURS)[each.name] is each
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BEHAVIOURS)
 def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))
@@ -43,12 +44,14 @@ def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str)
     pytest.fail(f"{name} never affected a correct validator")
 
 
+@pytest.mark.slow
 def test_I1_two_colluding_validators_in_four_violate_agreement() -> None:
     options = SimulationOptions(validators=4, byzantine=2, behaviours=COLLUSION)
     violated = ({violation.rule for violation in run_seed(seed, options).violations} for seed in range(6))
     assert any("I1" in rules for rules in violated)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_I1_two_colluding_validators_in_seven_cause_no_violation(seed: int) -> None:
     result = run_seed(seed, SimulationOptions(validators=7, byzantine=2, behaviours=COLLUSION))
@@ -56,6 +59,7 @@ def test_I1_two_colluding_validators_in_seven_cause_no_violation(seed: int) -> N
     assert all(result.fired[name] for name in COLLUSION)
 
 
+@pytest.mark.slow
 def test_forged_messages_survive_the_wire_encoding() -> None:
     """The simulator passes objects, but a real attacker can send only messages that decode."""
     for name in BEHAVIOURS:

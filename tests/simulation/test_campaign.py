@@ -22,6 +22,7 @@ def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[
     return result
 
 
+@pytest.mark.slow
 def test_four_validators_make_progress_without_a_violation() -> None:
     result = run_campaign(4, 0, 12)
     summary = result.to_json()
@@ -31,6 +32,7 @@ def test_four_validators_make_progress_without_a_violation() -> None:
     assert result.bundles_aborted > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("validators", "powers"), [(5, ()), (7, ()), (4, (1, 2, 3, 4))], ids=["five", "seven", "unequal"]
 )
@@ -38,6 +40,7 @@ def test_other_committee_sizes_and_unequal_powers_cause_no_violation(validators:
     run_campaign(validators, 0, 3, powers)
 
 
+@pytest.mark.slow
 def test_failure_report_is_reproducible_and_lists_the_rule_faults_and_last_actions() -> None:
     mutant = MUTANTS["fee_not_burned"]
     first, second = (run_seed(0, mutant.options, mutant.apply) for _ in range(2))
@@ -50,6 +53,7 @@ def test_failure_report_is_reproducible_and_lists_the_rule_faults_and_last_actio
     assert "--seeds 0:1 --validators 4 --faults all" in format_command(0, mutant.options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("validators", [4, 40, 128])
 def test_event_limit_allows_for_quadratic_message_growth(validators: int) -> None:
     count = run_seed(0, SimulationOptions(plan=())).event_count
@@ -75,6 +79,7 @@ def test_garbage_collection_is_restored_after_an_exception() -> None:
     assert gc.get_freeze_count() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("validators", "byzantine"), [(4, 1), (5, 0), (5, 1), (7, 0), (7, 2), (10, 3)])
 def test_committee_with_tolerated_faults_violates_no_invariant(validators: int, byzantine: int) -> None:
     assert run_seed(0, SimulationOptions(validators, byzantine=byzantine)).violations == ()

@@ -7,8 +7,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import Campaign, simulate
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
 

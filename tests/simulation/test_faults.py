@@ -73,12 +73,14 @@ def test_planned_faults_are_valid_and_corrupt_only_unreliable_validators(size: i
             assert msgspec.json.decode(msgspec.json.encode(fault), type=Fault) == fault
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", SINGLE)
 def test_single_fault_fires_without_a_violation(kind: str) -> None:
     result = run_seed(1, SimulationOptions(plan=(SINGLE[kind],)))
     assert (result.violations, set(result.fired) & set(ALL_FAULTS)) == ((), {kind})
 
 
+@pytest.mark.slow
 def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validator() -> None:
     unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000)
     assert "crash_point" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
@@ -87,6 +89,7 @@ def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validat
     assert "pause" not in simulation.run().fired
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", range(len(CRASH_POINTS)), ids=[point.value for point in CRASH_POINTS])
 def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
     plan = tuple(
@@ -135,6 +138,7 @@ def test_lost_fsync_drops_only_the_last_sync() -> None:
     assert len(store.durable.votes) == 2
 
 
+@pytest.mark.slow
 def test_recovery_truncates_at_a_corrupt_block_unless_a_snapshot_covers_it() -> None:
     simulation = Simulation(1, SimulationOptions(faults=()))
     simulation.run()

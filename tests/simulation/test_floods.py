@@ -9,12 +9,9 @@ from sequencer.testing.simulation.checkers.bounds import BoundsChecker
 from sequencer.testing.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.core.checkers import CheckerHarness
 
-SLOW = {"long_chain", "unknown_bundles", "sequence_gaps", "waiting_requests", "large_transactions"}
 
-
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.slow if name in SLOW else ()) for name in FLOODS]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("name", FLOODS)
 def test_I11_flood_fills_its_tables_without_exceeding_a_bound(name: str) -> None:
     result = run_flood(FLOODS[name])
     assert (result.violations, result.unfilled) == ([], {})
@@ -25,6 +22,7 @@ def test_flood_that_sends_nothing_reports_its_table_as_unfilled() -> None:
     assert list(result.unfilled) == ["lane_chain"]
 
 
+@pytest.mark.slow
 def test_I11_flood_detects_an_unbounded_table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier.CommitmentCertifier, "_count", _store_without_limit)
     result = run_flood(FLOODS["future_commitments"])

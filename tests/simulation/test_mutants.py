@@ -14,7 +14,6 @@ from sequencer.testing.simulation.mutants.runner import LIVENESS_RULES, run_muta
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
     tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()
 }
-FAST = ("epoch_unsigned", "finalize_after_nullify", "have_before_persist", "fee_not_burned", "no_refund")
 
 
 @pytest.mark.parametrize("name", EDITS)
@@ -43,14 +42,14 @@ def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
-@pytest.mark.parametrize(
-    "name", [name if name in FAST else pytest.param(name, marks=pytest.mark.slow) for name in MUTANTS]
-)
+@pytest.mark.parametrize("name", MUTANTS)
 def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
     assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
 
 
+@pytest.mark.slow
 def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
     mutant = MUTANTS["no_refund"]
     results = run_mutant(replace(mutant, edit=Edit("$_", "$MATCH")), 1) + run_mutant(replace(mutant, rule="V1"), 1)

@@ -17,6 +17,8 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import SeedResult
 from tests.support.real_store import real_stores
 
+pytestmark = pytest.mark.slow
+
 FAULTS = tuple(kind for kind in ALL_FAULTS if kind not in CORRUPTING_FAULTS)
 """The faults that `RealStore` can apply to real files."""
 
@@ -65,7 +67,6 @@ def test_faults_on_real_stores_cause_no_violation(case: SeedCase, get_run: GetRu
     assert get_run(case).result.violations == ()
 
 
-@pytest.mark.slow
 def test_E5_crashes_at_the_end_of_epochs_on_real_stores_cause_no_violation(tmp_path: Path) -> None:
     result = run_seed(7, SimulationOptions(faults=FAULTS, epochs="always"), lambda: real_stores(tmp_path))
     assert result.violations == ()

@@ -13,6 +13,8 @@ from sequencer.testing.simulation.scenarios import (
     run_scenario,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "scenario",

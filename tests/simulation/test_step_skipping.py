@@ -14,6 +14,8 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 
+pytestmark = pytest.mark.slow
+
 SEEDS = (3, 109)
 """Seed 109 once exposed a missed step when the wall clock jumped while a proposal waited for its timestamp."""
 

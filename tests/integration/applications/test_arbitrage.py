@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.devnet import DevnetProcess
+
+pytestmark = pytest.mark.slow
 
 
 def test_only_separate_swaps_strand_a_leg_and_the_example_can_be_repeated(devnet: DevnetProcess) -> None:

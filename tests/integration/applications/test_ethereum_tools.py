@@ -17,7 +17,7 @@ from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
 
-pytestmark = [needs_node, needs_foundry]
+pytestmark = [pytest.mark.slow, needs_node, needs_foundry]
 HERE = Path(__file__).parent
 
 

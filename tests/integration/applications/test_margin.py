@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.ethereum.transaction import get_address
@@ -10,6 +12,8 @@ from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess
 from tests.support.repository import load_snippets
+
+pytestmark = pytest.mark.slow
 
 
 def test_price_move_liquidates_on_both_rollups(devnet: DevnetProcess) -> None:

@@ -25,6 +25,8 @@ from tests.support.agent_launcher import OWNER, POLICY
 from tests.support.devnet import DevnetProcess
 from tests.support.repository import load_snippets
 
+pytestmark = pytest.mark.slow
+
 GUIDE = load_snippets("markets.md")
 KILL_POINTS = [
     *(f"response {occurrence}" for occurrence in range(1, 10)),
@@ -111,7 +113,6 @@ async def test_rebalance_example_needs_two_bundles_despite_a_restart_and_moved_p
     assert (result["passed"], result["bundles"]) == (True, 2)
 
 
-@pytest.mark.slow
 async def test_twenty_kills_of_the_agent_cause_no_double_move(devnet: DevnetProcess, tmp_path: Path) -> None:
     url = devnet.ready["validators"][0]["rpc"]
     command = [sys.executable, "-m", "tests.support.agent_launcher", url, str(tmp_path / "journal")]

@@ -19,7 +19,7 @@ from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, start_devnet
 from tests.support.repository import ROOT
 from tests.support.tools import NODE_MODULES, needs_node
 
-pytestmark = needs_node
+pytestmark = [pytest.mark.slow, needs_node]
 
 SOURCE = ROOT / "docs/clients/typescript"
 TSC = NODE_MODULES / "typescript/bin/tsc"
@@ -89,12 +89,10 @@ def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 
 
-@pytest.mark.slow
 def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(package: Path, rpc_url: str) -> None:
     run_node(package, "dist/test/devnet.test.js", RPC=rpc_url)
 
 
-@pytest.mark.slow
 def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     program = "".join(re.findall(r"```js\n(.*?)```", (SOURCE / "README.md").read_text(), re.DOTALL))
     (package / "readme.js").write_text(program.replace("http://127.0.0.1:8600", rpc_url))
@@ -103,7 +101,6 @@ def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     assert re.fullmatch(r"\d+n", balance)
 
 
-@pytest.mark.slow
 def test_receipts_of_an_encrypted_bundle_and_its_plaintext_verify(package: Path, rpc_url: str) -> None:
     with SyncClient(rpc_url) as client:
         genesis, payer = client.fetch_genesis(), Account(client.get_dev_accounts()[0].seed)

@@ -34,6 +34,8 @@ from tests.support.devnet import start_devnet
 from tests.support.node_cluster import NodeCluster
 from tests.support.tools import TOOL_PATH, needs_foundry
 
+pytestmark = pytest.mark.slow
+
 KEYS = [derive_key(index) for index in range(10)]
 ALICE, BOB = KEYS[:2]
 GAS = 100_000
@@ -303,7 +305,6 @@ async def test_A37_anvil_builds_the_same_blocks_whatever_it_has_discarded() -> N
 
 
 @needs_foundry
-@pytest.mark.slow
 async def test_A38_adapter_by_url_is_rebuilt_after_restarts_and_pruning(tmp_path: Path) -> None:
     def start_adapter(address: str) -> tuple[subprocess.Popen[bytes], str]:
         command = [sys.executable, "-m", "sequencer", "node", "adapter", "anvil", "--json", "--listen", address]
@@ -368,7 +369,6 @@ async def test_client_finds_the_outcome_after_it_has_switched_to_another_gateway
 
 
 @needs_foundry
-@pytest.mark.slow
 async def test_A39_outcomes_are_found_after_their_gateway_has_stopped_or_restarted(tmp_path: Path) -> None:
     async with open_cluster(tmp_path, "a:anvil:executors=2") as cluster:
         await cluster.start("val0", "a-0", "a-1")
@@ -408,7 +408,6 @@ async def test_A39_bundle_that_two_gateways_sent_is_reported_as_committed_by_bot
 
 
 @needs_foundry
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_200_bundles_stay_atomic_while_anvils_are_killed(tmp_path: Path) -> None:
     randomness = random.Random(1)

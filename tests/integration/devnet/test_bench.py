@@ -17,6 +17,8 @@ from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.load.generator import Phase
 from sequencer.testing.load.mixed import run_mixed_load, wait_for_height
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])
 def test_bench_accounts_for_every_transaction_and_removes_its_data(workload: str, rate: int, tmp_path: Path) -> None:
@@ -54,7 +56,6 @@ async def count_executed(network: BenchNetwork, url: str) -> int:
         return sum([sum((await client.get_account(address)).sequences) for address, _ in network.genesis.fee_balances])
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")  # The children call exec at once.
 def test_overloaded_validators_lose_nothing_and_recover() -> None:

@@ -21,6 +21,8 @@ from examples.session import ExampleSession
 from sequencer.sdk import Account, Client
 from tests.support.devnet import DevnetProcess, start_devnet
 
+pytestmark = pytest.mark.slow
+
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
 
 
@@ -38,7 +40,6 @@ def read_marker(devnet: DevnetProcess, url: str, rollup: str, key: str) -> objec
     return devnet.call(url, "seq_getState", rollup=rollup, key=key)["value"]
 
 
-@pytest.mark.slow
 def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_path: Path) -> None:
     home = ("--home", str(tmp_path / "net"))
     with start_devnet(tmp_path, *SMALL, *home) as first:
@@ -87,7 +88,6 @@ def test_examples_and_a_fast_exit_pass_with_an_external_rollup(tmp_path: Path) -
         devnet.stop(signal.SIGINT)
 
 
-@pytest.mark.slow
 def test_A23_data_leg_that_an_executor_decided_is_served_from_disk_at_the_decision_height(tmp_path: Path) -> None:
     home = ("--home", str(tmp_path / "net"))
     legs = [

@@ -5,7 +5,11 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.support.devnet import start_devnet
+
+pytestmark = pytest.mark.slow
 
 
 def test_mutant_keeps_half_of_an_aborted_bundle(tmp_path: Path) -> None:

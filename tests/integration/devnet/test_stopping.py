@@ -11,9 +11,12 @@ from contextlib import suppress
 from pathlib import Path
 
 import psutil
+import pytest
 
 from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import start_devnet
+
+pytestmark = pytest.mark.slow
 
 SMALL = ("--validators", "2")
 

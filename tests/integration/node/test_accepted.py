@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import trio
 
 from sequencer.protocol.items.outcome import Status
@@ -15,6 +16,8 @@ from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from tests.integration.node.test_process import PROGRAM
 from tests.support.node_cluster import NodeCluster
+
+pytestmark = pytest.mark.slow
 
 SKIP_LANE_CONFIRMATION = """
 from dataclasses import replace

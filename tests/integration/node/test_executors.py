@@ -16,6 +16,8 @@ from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from tests.support.node_cluster import NAMES, NodeCluster
 
+pytestmark = pytest.mark.slow
+
 ROLLUPS = "alpha,gamma:key_value:executors=3"
 DECIDE_WITHIN = 256
 

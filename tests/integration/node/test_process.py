@@ -18,6 +18,8 @@ from sequencer.testing.devnet.configs import write_homes
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import find_free_addresses
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:

@@ -11,6 +11,8 @@ import trio
 from tests.support.bit_rot import BitRot
 from tests.support.node_cluster import NAMES, NodeCluster
 
+pytestmark = pytest.mark.slow
+
 FULL = "full0"
 RETAIN = 8
 

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 import trio
 
 from p2p.network import FollowerUp, GossipArrived, NetworkConfig, RemotePeer
@@ -30,7 +31,7 @@ from tests.support.waiting import wait_until
 JS_DIRECTORY = Path(__file__).parent / "js"
 JS_PEER_ID = get_peer(1, "open").peer_id
 
-pytestmark = needs_node
+pytestmark = [pytest.mark.slow, needs_node]
 
 
 def make_full_node(*peers: RemotePeer) -> NetworkConfig:

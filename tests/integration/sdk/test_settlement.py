@@ -41,7 +41,7 @@ from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.tools import needs_foundry
 
-pytestmark = needs_foundry
+pytestmark = [pytest.mark.slow, needs_foundry]
 
 KEY, RIVAL_KEY = derive_key(0), derive_key(1)
 SENDER = get_address(KEY)

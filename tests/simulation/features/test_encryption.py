@@ -11,6 +11,8 @@ from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
 
+pytestmark = pytest.mark.slow
+
 OUTCOMES = {
     "committed",
     "aborted_wrong_recipients",
@@ -24,7 +26,6 @@ OUTCOMES = {
 }
 
 
-@pytest.mark.slow
 def test_I25_I26_every_kind_of_outcome_occurs_with_epochs_executors_and_an_l1() -> None:
     options = SimulationOptions(
         encrypted="always", epochs="always", external="always", byzantine=1, behaviours=("unscreened_lane",)

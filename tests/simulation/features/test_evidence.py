@@ -95,6 +95,7 @@ def test_conflicting_votes_with_invalid_signatures_require_no_evidence() -> None
     assert history.violations == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("behaviour", "rule"), [("equivocating_leader", "X4"), ("conflicting_voter", "X1"), ("forking_lane", "X5")]
 )
@@ -108,6 +109,7 @@ def test_X1_X4_X5_equivocation_produces_evidence_in_one_of_three_seeds(behaviour
     assert rule in found
 
 
+@pytest.mark.slow
 def test_I9_faults_without_byzantine_validators_produce_no_evidence() -> None:
     for seed in range(3):
         result = Simulation(seed, SimulationOptions()).run()

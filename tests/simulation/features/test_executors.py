@@ -21,6 +21,8 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 
+pytestmark = pytest.mark.slow
+
 PARAMETERS = replace(SIMULATION_PARAMETERS, pace_ms=400, idle_ms=800)
 CALM = SimulationOptions(external="always", faults=(), parameters=PARAMETERS)
 CRASH = Fault("executor_crash", 0, 2 * SECOND, 28 * SECOND, (4, 5, 6, 7))

@@ -12,6 +12,8 @@ from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
 
+pytestmark = pytest.mark.slow
+
 QUIET = SimulationOptions(epochs="always", faults=())
 
 
