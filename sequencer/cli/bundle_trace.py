@@ -97,10 +97,11 @@ def explain(receipt: Mapping[str, Any]) -> str:
 
 def explain_reason(result: Mapping[str, object]) -> dict[str, object]:
     """Replace the wire code in a result's `reason` with a sentence, and omit an empty one."""
-    from sequencer.api.errors import explain_abort
+    from sequencer.api.errors import describe_failure, explain_abort
 
+    describe = describe_failure if "verdict" in result else explain_abort
     return {
-        name: explain_abort(str(value)) if name == "reason" else value
+        name: describe(str(value)) if name == "reason" else value
         for name, value in result.items()
         if value or name != "reason"
     }

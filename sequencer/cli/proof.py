@@ -136,7 +136,7 @@ def get(
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
     shown = (*response, "epoch", "balances", "total") if kind == "solvency" else response
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
-    print_result(result if as_json or kind != "outcome" else explain_reason(result), as_json)
+    print_result(result if as_json else explain_reason(result), as_json)
 
 
 def _verify_and_save(
@@ -199,7 +199,7 @@ def verify(
         else:
             label, style = ("VALID", "bold green") if result.pop("valid") else ("INVALID", "bold red")
             print_line(f"{label}  {result.pop('file')}", style)
-            print_result(explain_reason(result) if "outcome" in result else result, indent="  ")
+            print_result(explain_reason(result) if "proves" in result else result, indent="  ")
     if as_json:
         print_json({"verified": len(results) - rejected, "rejected": rejected})
     if rejected:

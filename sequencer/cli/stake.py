@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 from typer import Argument, Exit, Option, Typer
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file
+from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file
 from sequencer.cli.output import print_json, print_line, print_result
 
 if TYPE_CHECKING:
@@ -162,7 +163,4 @@ def _transact(
         failures = [f"expected {leg.expected}, got {leg.actual}" for leg in legs]
         return result | {"status": "aborted", "reason": receipt.reason, "failures": failures}
 
-    result = run_with_wallet(url, [key], passphrase_file, send)
-    print_result(result, as_json)
-    if result["status"] != "committed":
-        raise Exit(ExitCode.CHECK_FAILED)
+    print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import anyio
 
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, explain_abort
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.outcome import Reason, Status
@@ -108,6 +108,8 @@ async def _send(client: Client, faucet: Account, builder: BundleBuilder) -> None
             await anyio.sleep(backoff.next_delay())
             continue
         if receipt.status is not Status.COMMIT:
-            raise FaucetError(f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {receipt.reason}")
+            raise FaucetError(
+                f"the faucet's transfer 0x{receipt.bundle_id.hex()} aborted: {explain_abort(receipt.reason)}"
+            )
         return
     raise FaucetError(_BUSY)

@@ -8,6 +8,7 @@ from typing import Self, TypeAlias
 
 import anyio
 
+from sequencer.api.errors import explain_abort
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
@@ -181,5 +182,5 @@ async def collect_claims(contract: SettlementContract, key: bytes, payee: bytes,
 
 def _require_commit(receipt: VerifiedReceipt) -> VerifiedReceipt:
     if receipt.status is not Status.COMMIT:
-        raise ClientError(f"transaction 0x{receipt.bundle_id.hex()} aborted: {receipt.reason}")
+        raise ClientError(f"transaction 0x{receipt.bundle_id.hex()} aborted: {explain_abort(receipt.reason)}")
     return receipt

@@ -82,7 +82,7 @@ def test_plugin_state_survives_a_crash_and_a_clean_restart(tmp_path: Path, monke
     assert not first.wait_for_orphans()
     with start_devnet(tmp_path, *home) as second:
         # Only the restored counter makes the same bundle exceed the limit.
-        assert "LIMIT_REACHED" in second.run_json("bundle", "send", draft)["reason"]
+        assert "limit reached" in second.run("bundle", "send", draft).stdout
         second.stop(signal.SIGINT)
     with start_devnet(tmp_path, *home) as third:
         assert read_counter(third) == 700

@@ -90,7 +90,7 @@ class Hosts:
         for line in read_blocks(heading, "console").splitlines():
             print(line, flush=True)
             host, command = line.split("$ ", 1)
-            if command.startswith("sequencer node"):
+            if command.startswith("sequencer node --home"):
                 self.start(host, command)
             else:
                 output = run(on(host, command))
