@@ -80,7 +80,7 @@ class Gateway:
 
     def _is_undecided(self, record: Submission) -> bool:
         replica = self._replica
-        return replica.is_pending(record.wrapper_id) or replica.engine.get_pending(record.envelope_id) is not None
+        return replica.is_pending(record.wrapper_id) or replica.engine.get_pending(record.wrapper_id) is not None
 
     def _has_committed(self, record: Submission) -> bool:
         return self._replica.engine.get_decided_status(record.wrapper_id) is Status.COMMIT
