@@ -60,6 +60,7 @@ nav:
       - index.md
       - Quick start: overview.md
       - guarantees.md
+      - installation.md
   - Guides:
       - Applications:
           - guides/bundles.md

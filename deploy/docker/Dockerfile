@@ -5,6 +5,7 @@ FROM python:3.13-slim AS build
 RUN pip install --no-cache-dir uv
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
+COPY examples examples
 COPY p2p p2p
 COPY sequencer sequencer
 COPY specs specs

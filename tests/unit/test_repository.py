@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 
 import pytest
 
+from scripts.pin_versions import read_pins, resolve
 from tests.support.repository import ROOT, get_sources, get_tracked
 
 CORE_PACKAGES = ("replica", "ordering", "execution", "vm", "protocol")
@@ -98,3 +99,7 @@ def test_tracked_files_contain_no_local_path_registry_address_or_private_key() -
 @pytest.mark.parametrize("text", ["cd /ho" + "me/me", "index-ur" + "l = 'x'", "-----BEGIN PRIV" + "ATE KEY-----\nMC4"])
 def test_local_text_is_detected(text: str) -> None:
     assert LOCAL_TEXT.search(text)
+
+
+def test_every_dependency_has_an_exact_version() -> None:
+    assert resolve() == read_pins(), "run scripts/pin_versions.py"

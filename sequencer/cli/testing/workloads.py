@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
@@ -63,6 +64,9 @@ def example(
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     """
+    # A wheel holds the examples as data, so that it adds no package named `examples` to its users' environments.
+    if (packaged := Path(__file__).parent / "data").is_dir():
+        sys.path.insert(0, str(packaged))
     if name != "frontrun":
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name in ("staking", "bridge", "frontrun"):
