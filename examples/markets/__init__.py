@@ -1,1 +1,1 @@
-"""TODO: describe this package."""
+"""The library behind the examples `route` and `rebalance`: a router, a solver and a rebalancing agent."""

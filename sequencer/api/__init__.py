@@ -1,10 +1,11 @@
-"""The types of the JSON-RPC API (`specs/rpc.md`), shared by the server (`rpc`) and the client (`sdk`).
+"""What nodes and their clients share: the types of the JSON-RPC API (specs/rpc.md), contracts and file formats.
 
-methods       each method's name, parameter struct and result type
-results       results and server-sent events
-transactions  the two JSON forms of a transaction
-erc7796       translation of ERC-7796 conditional options into leg conditions
-errors        error codes and their data
-openrpc       the OpenRPC document, which is generated from these types
-encoding      strict JSON parsing, scalar field types, and conversion between JSON and structs
+methods, results     each method's name, parameters and result
+ethereum, erc7796    the same for the Ethereum methods, and their conditional options
+transactions         the two JSON forms of a transaction
+stream, websocket    the binary messages of the WebSocket routes, and their transport
+errors, encoding     error codes, and strict conversion between JSON and structs
+openrpc, schemas     the OpenRPC document, which is generated from these types
+contracts            the Solidity contracts
+genesis_file, keys   the files that hold a genesis and private keys
 """

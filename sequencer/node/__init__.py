@@ -1,10 +1,12 @@
-"""The node runtime, which connects the pure replica to the disk, the network and RPC clients under trio.
+"""Run one replica on a real machine, under trio. Start reading at `node.run_node`.
 
-    Startup      process (signals), node (wiring), home (settings and keys), identity (role and peers)
-    Event loop   driver (events in, effects out), group_commit (persist before send), publisher (outputs)
-    Peers        router (codec and dispatch), peer_limiter, follower_server, gossip, verdict_gossip
-    Clients      rpc_backend, bundle_trace
-    Operations   logs, metrics
+home       the settings and keys on disk
+runtime    the event loop, which performs the replica's effects
+peers      messages to and from other nodes
+store      durable storage
+http       an HTTP and JSON-RPC server that knows nothing of the chain
+rpc        the node's API on that server
+executor   the parts that only an executor with an execution client runs
 
-Start reading at `node.run_node`.
+The other modules read the L1, handle signals and report health, logs and metrics.
 """

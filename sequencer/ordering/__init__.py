@@ -1,4 +1,6 @@
-"""Conversion of finalized blocks into one total order of batches (specs/ordering.md, O1-O3).
+"""Agree on one total order of items without executing them (specs/ordering.md).
 
-`delivery` collects each block's batches, and `total_order` interleaves them.
+An item waits in the `mempool` until a validator sends it to its peers in a batch of its lane (`lanes`). `consensus`
+then finalizes a block that includes the batch. `delivery` collects each finalized block's batches, and `total_order`
+interleaves them. The three subpackages do not import each other, and the replica connects them.
 """

@@ -1,38 +1,18 @@
-"""Immutable protocol objects, with their encodings and stateless validation (specs/objects.md).
+"""The objects that nodes sign, hash and exchange, with their decoding and verification (specs/objects.md).
 
-Network definition:
-    primitives      Digests, heights, views and other scalar types.
-    parameters      Protocol limits and configurable constants.
-    committee       Validators, quorums and the leader schedule.
-    genesis         The initial validators, rollups and balances.
-    assets          The state keys that hold assets.
-    signing         Signed byte strings and signer bitmaps.
+A *rollup* is a chain with its own state and VM. Every node executes an *embedded* rollup. An *external* rollup is
+executed only by dedicated nodes, its *executors*. A *namespace* is the number of a rollup, or 0 for the system state,
+which holds fees and stakes. The *validators* of an *epoch* form its *committee*. A *quorum* of them has more than two
+thirds of the voting power, and a *weak quorum* has enough to include a correct validator. A *client* is a program that
+calls a node's API. *The L1* is the Ethereum chain on which a network settles.
 
-Items, the entries of the ordered log:
-    bundle          An atomic transaction on one or more rollups.
-    bundle_checks   The stateless rules for bundles.
-    attestation     Results that the executors of an external rollup sign.
-    cross_rollup    Asynchronous transfers between rollups.
-    item            Decoding and checking an item of any kind.
-
-Consensus:
-    batch           A validator's signed list of items.
-    vote            Votes and certificates.
-    block           Block headers, proposals and finalized blocks.
-    evidence        Proof that a validator is faulty.
-
-Execution results:
-    outcome         The status of an item and the reasons for rejection.
-    commitment      The signed Merkle roots of one height.
-    leaves          The leaves of those Merkle trees, and paths to them.
-    executed        The complete result of executing a block.
-    claims          The leaves of the sum trees that prove solvency and authorize withdrawals.
-    proofs          Receipts and other proof files.
-    snapshot        The manifest of a state snapshot.
-
-Interface of the replica, the node's deterministic core:
-    peer_messages   Messages between nodes.
-    events          Inputs.
-    effects         Outputs.
-    recovery        State that survives a restart.
+items      the entries of the log, such as bundles
+chain      the genesis, and the batches, blocks and votes that order items
+results    what executing a block produces, and proofs of it
+light      the verification of those proofs
+host       the inputs and outputs of the replica
+state      Merkle trees of keys and values
+ethereum   Ethereum's formats
+codec      the canonical encoding
+crypto     hashes, signatures and threshold encryption
 """

@@ -1,12 +1,15 @@
 """The deterministic state machine of a node, which maps events to effects and performs no I/O.
 
-The production node and the simulator drive the same `Replica`.
+The production node and the simulator drive the same `replica.Replica`. It passes each event to a component, and
+`step_loop` then runs the components until none has anything left to do. `services` holds the components that are built
+once, and `epoch_components` those that are rebuilt for each committee. `recovery` restores the stored state, and
+`pipeline` executes finalized blocks.
 
-* `replica` is the entry point and dispatches each event to a component.
-* `step_loop` then runs the components to a fixed point and collects their effects.
-* `config`, `recovery` and `components` build the replica from its stored state.
-* `item_checks` and `pipeline` validate and execute finalized blocks.
-* `epoch_end` decides when the replica rebuilds its components for the next epoch.
-* `snapshot_installer` switches to a snapshot downloaded from peers.
-* `statistics` reports status, counters and table sizes.
+`signing_guard` decides whether a validator may sign. An *observer* is a validator that has lost the record of its votes
+and therefore does not. A node also stops signing when it raises the *alarm*, having detected a safety violation.
+
+certification   collects signatures on results, evidence and decryption shares
+attestation     signs and collects the verdicts of external rollups
+relays          puts items that no client submits into the log
+sync            catches up with peers
 """

@@ -1,8 +1,8 @@
-"""The public interface for the authors of VMs. `docs/guides/custom-vm.md` explains it with an example.
+"""What a leg does on one rollup, and the public interface for the authors of VMs (docs/guides/custom-vm.md).
 
-A package publishes a `VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations,
-each a function of a `LegContext` and a tuple of arguments. Others implement the `VM` protocol, usually by extending
-`BuiltinVM`.
+A *VM* defines a rollup's operations. `builtin` and `evm` hold those of this project. Another package publishes a
+`VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations, each a function of a
+`LegContext` and a tuple of arguments. Others implement the `VM` protocol.
 """
 
 from sequencer.protocol.items.assets import make_balance_key

@@ -1,4 +1,4 @@
-"""Atomic commit of bundles across rollups, driven by the finalized log (A8).
+"""Commit bundles atomically across rollups, in the order of the finalized log (A8).
 
 `coordinator` takes each item through these steps:
 
@@ -7,5 +7,7 @@
 3. `outcome` applies the commit rule, and `decisions` records the result.
 4. An item that cannot be decided yet waits in the `pending_table` and returns to step 2 later.
 
-An item is a log entry.
+An item's *ancestors* are the earlier unresolved items whose keys conflict with its own. It is *unresolved* until it and
+its ancestors have committed or aborted. A rollup is *suspended* after its executors miss a deadline, and new bundles on
+it then abort.
 """

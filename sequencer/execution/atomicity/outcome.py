@@ -77,7 +77,7 @@ def apply_commit_rule(no_reason: str | None, failed_dep: Digest | None, is_waiti
 
 
 def find_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutcome | None:
-    """Apply the commit rule to the verdicts that the bundle has so far, with the precedence of A41."""
+    """Apply the commit rule to the verdicts so far. If several reasons to abort apply, the first wins (A41)."""
     rejecting = find_rejecting(item)
     no_reason = None if rejecting is None else f"{names[rejecting.rollup]}:{rejecting.reason}"
     is_waiting = item.get_pending_dep() is not None or bool(_list_missing_verdicts(item))

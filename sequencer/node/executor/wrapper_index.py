@@ -82,7 +82,7 @@ class WrapperIndex:
         if peek_bundle_header(item) is None:
             return
         wrapper, genesis = decode(item, SignedBundle, "item").bundle, self._backend.genesis
-        # An admitted wrapper has passed the checks of A36, so each leg is one transaction.
+        # Admission has checked that each leg of a wrapper is one transaction (A36).
         legs = tuple((genesis.get_rollup(leg.rollup).chain_id, keccak(leg.entries[0])) for leg in wrapper.legs)
         hashes = [transaction_hash for _, transaction_hash in legs]
         bundle_hash = compute_evm_bundle_id(hashes) if wrapper.legs[0].conditions else hashes[0]

@@ -1,1 +1,5 @@
-"""TODO: describe this package."""
+"""A node's *home*, the directory that holds its settings, keys, genesis and data.
+
+`home` creates and reads it, and `config` defines the settings. `identity` and `peer_directory` derive the node's role
+and peers from them.
+"""

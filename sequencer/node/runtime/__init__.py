@@ -1,1 +1,5 @@
-"""TODO: describe this package."""
+"""The event loop of a node.
+
+`driver` passes events to the replica and performs its effects. `group_commit` holds each effect until the writes before
+it are durable, and `publisher` then delivers it.
+"""

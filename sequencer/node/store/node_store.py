@@ -228,7 +228,7 @@ class NodeStore:
     def _drop_blocks_after_gap(self, index: BlockIndex, base: Height) -> Height:
         """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
 
-        Their batches are retained, because a validator that has lost its own batches cannot extend its lane (L1).
+        Their batches are retained, because a validator that has lost its own batches cannot extend its lane (rule L1).
         """
         top = index.get_contiguous_height(base)
         corrupt = (height for height in range(base + 1, top + 1) if self.reader.get_block(height) is None)

@@ -53,7 +53,7 @@ class Voter:
             self._record_late_lanes(record, result, now)
 
     def _check_proposal(self, header: BlockHeader, now: Instant) -> rules.RuleResult:
-        """Apply V3-V9 and return the first result that is not `Accept`."""
+        """Check the proposal's parent, flags, cut, time and data (V3-V9), and return the first objection."""
         state = self._state
         result = rules.check_parent_certified(header, state.finality.view, state.finality.digest, state.records.get)
         if not isinstance(result, rules.Accept):

@@ -375,7 +375,7 @@ class Lanes:
         self._state.effects.append(PersistVote(record))
 
     def _flush(self, now: Instant) -> None:
-        """Build and persist every batch of this validator's lane that is due and fits the window (L1)."""
+        """Build and persist every batch of this validator's lane that is due and fits the window (rule L1)."""
         if self.own is None or self._own_index is None:
             return
         while (flush_ms := self._get_flush_time()) is not None and now.mono_ms >= flush_ms:

@@ -54,7 +54,7 @@ class OwnLane:
         self._signer = signer
         self._parameters = parameters
         self.top = top
-        """The newest signed batch (L1)."""
+        """The newest signed batch (rule L1)."""
         self.max_advance = parameters.max_lane_advance
         """How many batches of this lane one block may currently order (L9)."""
         self.is_paused = False
@@ -66,7 +66,7 @@ class OwnLane:
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
         self.interval_ms = self._parameters.batch_interval_ms
-        """The minimum time between small batches. The replica raises it while execution is slow (L1)."""
+        """The minimum time between small batches. The replica raises it while execution is slow (rule L1)."""
         self._is_congested = False
         self._built_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
@@ -125,7 +125,7 @@ class OwnLane:
 
         The interval counts from the previous batch, so a quiet lane sends at once and a busy one fills its batches. It
         is multiplied by the number of blocks needed to order the backlog. Otherwise small batches would fill the
-        window, and every item would wait behind all of them (L1).
+        window, and every item would wait behind all of them (rule L1).
         """
         # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
@@ -143,7 +143,7 @@ class OwnLane:
         return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
-        """Sign the next batch and return it with its item ids. The caller must persist it before sending it (L1)."""
+        """Sign the next batch and return it with its item ids. The caller must persist it before sending it."""
         # mutant: accepted_item_lost.1
         taken = self._pop_items()
         payload = encode_payload([item for _, item in taken])

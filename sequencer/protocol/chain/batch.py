@@ -1,7 +1,7 @@
 """Batches, the unit in which validators disseminate items (transactions and other log entries).
 
 Each validator appends batches to its own hash chain, called its lane, and pushes them to its peers. Consensus then
-orders only references to the lanes, as in Autobahn (L1).
+orders only references to the lanes, as in Autobahn (rule L1).
 """
 
 from __future__ import annotations

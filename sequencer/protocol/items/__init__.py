@@ -1,1 +1,12 @@
-"""TODO: describe this package."""
+"""The entries of the ordered log, and the checks that need no state. Start at `item.check_item`.
+
+An *item* is an entry of the log. Most items are *bundles*: signed lists of *legs*, each a transaction on one rollup,
+that take effect together or not at all. A *verdict* is one rollup's YES or NO on a bundle, and the bundle's *outcome*
+is to commit or to abort. An item's *work* estimates its cost from its size, and is 1 for a simple transfer.
+
+Executors sign *attestations*, which report verdicts or state roots, or are *heartbeats* that only show that the
+executors are running. An *executor certificate* is an attestation with enough signatures to include a correct one. A
+*delivery* credits a cross-rollup message to its recipient. The *inbox* is the L1 contract's queue of deposits and
+forced items. A *wrapper* is a bundle that carries Ethereum transactions to an external rollup. An *envelope* is the
+Merkle leaf that records an item's kind and id.
+"""

@@ -209,7 +209,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     access: AccessSet | None
     """None stands for the keys that the leg names on an embedded rollup, and for all keys on an external one (A7)."""
     entries: Annotated[tuple[Annotated[bytes, Meta(min_length=1)], ...], Meta(max_length=MAX_ENTRIES_PER_LEG)] = ()
-    """Opaque byte strings that the leg publishes if the bundle commits. See also A22, A36 and H4."""
+    """Opaque byte strings that the leg publishes if the bundle commits (A22, A36, H4)."""
 
     def validate(self) -> None:
         if self.access and any(left[0] >= right[0] for left, right in pairwise(self.access)):

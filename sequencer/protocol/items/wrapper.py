@@ -29,7 +29,7 @@ def make_wrapper_legs(bundle: EvmBundle, signer: Address) -> tuple[Leg, ...]:
 
 
 def check_wrapped_transactions(raws: Sequence[bytes], valid_until: int, rules: ItemRules) -> EvmBundle | Rejection:
-    """Apply A29 and A30 to signed transactions for client rollups. `valid_until` is 0 for a plain transaction."""
+    """Check the form and binding of signed transactions (A29, A30). `valid_until` is 0 for a plain transaction."""
     if valid_until > MAX_VALID_UNTIL:
         return Rejection(Reason.MALFORMED, "item.body.valid_until", f"must be at most {MAX_VALID_UNTIL}")
     transactions = []

@@ -111,7 +111,7 @@ class Clients(Observer):
         return marker if marker is not None and len(self._markers[marker]) == 1 else None
 
     def check_end(self) -> None:
-        """Report a violation of I13 if a valid transaction with its payer's next sequence number never became final."""
+        """Report each valid transaction with its payer's next sequence number that never became final (I13)."""
         for bundle_id, (bundle, _) in self._unconfirmed.items():
             if bundle.sequence == self._get_next_sequence(bundle):
                 payer = bundle.payer.hex()[:8]

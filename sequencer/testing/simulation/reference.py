@@ -81,7 +81,7 @@ class ReferenceInterpreter(Interpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
-        """`check_plaintext` replaces the specification's checks of H5, which accept only real signatures."""
+        """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""
         super().__init__(translate(network, genesis.Genesis))
         self._check_plaintext = check_plaintext
 

@@ -286,7 +286,7 @@ def restart_alone(harness: ScenarioHarness) -> bool:
 
 
 def restart_with_own_batch(harness: ScenarioHarness) -> bool:
-    """A validator that crashes with an unordered batch must extend that batch after it restarts (L1)."""
+    """A validator that crashes with an unordered batch must extend that batch after it restarts (rule L1)."""
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         return LOST if isinstance(message, Proposal) and harness.simulation.scheduler.now_us < 4_000_000 else None

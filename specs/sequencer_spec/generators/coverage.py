@@ -7,6 +7,7 @@ Vectors name their requirements themselves. The files in `specs/coverage/` list 
 from __future__ import annotations
 
 import json
+import re
 import tomllib
 from collections import Counter, defaultdict
 from dataclasses import dataclass
@@ -59,6 +60,11 @@ class Coverage:
         for document, requirements in documents.items():
             counts = Counter(map(self.get_kind, requirements))
             lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
+        lines += ["", "## Index of rules", "", "| Id | Rule |", "|---|---|"]
+        rules = (section for section in self.sections if " · " in section.title)
+        for rule in sorted(rules, key=lambda each: (each.id[0], int(re.sub(r"\D", "", each.id)), each.id)):
+            anchor = re.sub(r"[^\w -]", "", rule.title.lower()).replace(" ", "-")
+            lines.append(f"| {rule.id} | [{rule.title.partition(' · ')[2]}]({rule.document}.md#{anchor}) |")
         for document, requirements in documents.items():
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
             for requirement, text in requirements.items():

@@ -16,7 +16,7 @@ SPECS = Path(__file__).parents[2]
 """The directory `specs` of a checkout."""
 INFORMATIVE = ("README", "coverage")
 
-_HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
+_HEADING = re.compile(r"^#{1,3} (.+)$", re.MULTILINE)  # Deeper headings only divide a long rule.
 _CODE_BLOCK = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 _BLOCK_START = re.compile(r"\n\s*\n|\n\s*(?:[-*]|\d+\.) |\n(?=\|)")
 _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`*])")

@@ -56,7 +56,7 @@ class _Bundle:
         height = client.require_outcome(bundle_id, legs, reason).height
         for rollup, path, leg in zip(self.rollups, self.paths, self.legs, strict=True):
             account = client.read_state(rollup, f"a/{self.recipient.hex()}", height)
-            balance = int.from_bytes(account[8:40]) if isinstance(account, bytes) else 0  # A33 gives the layout.
+            balance = int.from_bytes(account[8:40]) if isinstance(account, bytes) else 0  # It follows the nonce (A33).
             require_equal(f"proven balance on {rollup.name}", paid, balance)
             receipt = client.call("eth_getTransactionReceipt", [leg.hash], path)
             require_fields(f"receipt on {rollup.name}", {"status": hex(paid)}, receipt)

@@ -70,7 +70,7 @@ class RunHistory(Observer):
         self.epochs: dict[Epoch, EpochHistory] = {}
         self._add_epoch(genesis.committee, genesis.header)
         self.is_beyond_fault_power = self.epochs[0].is_weak_quorum(self.faulty)
-        """If Byzantine power exceeds F, the run continues until agreement fails. This tests the I1 checker."""
+        """If Byzantine power exceeds F, the run continues until agreement fails. This tests the checker (I1)."""
         self._scheduler = scheduler
 
     @property

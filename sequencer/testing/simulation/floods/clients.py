@@ -44,7 +44,7 @@ def submit_with_sequence_gaps(harness: FloodHarness) -> None:
 
 def submit_faster_than_batching(harness: FloodHarness) -> None:
     """Repeat transactions faster than the victim seals batches. Each response waits until its batch is durable."""
-    _isolate_victim(harness)  # The batch interval applies only while a batch is not finalized (L1).
+    _isolate_victim(harness)  # The batch interval applies only while a batch is not finalized (rule L1).
     items = [harness.make_item(account, 0, 0) for account in range(ACCOUNTS)]
     for request in range(9_000):
         harness.victim.submit(request + 1, (items[request % ACCOUNTS],))

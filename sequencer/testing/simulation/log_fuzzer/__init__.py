@@ -1,6 +1,5 @@
 """Randomized tests of atomicity on external rollups, without consensus or networking.
 
-An external rollup is run by its own executors, whose certified verdicts enter the log as items. A case generates a log
-in which executors lag, crash and sign false verdicts, and compares several execution engines with the reference
-interpreter after every block. The entry point is `case.run_case`.
+A case generates a log in which executors lag, crash and sign false verdicts, and compares several execution engines
+with the reference interpreter after every block. The entry point is `case.run_case`.
 """
