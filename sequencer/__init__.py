@@ -1,6 +1,6 @@
 """A shared sequencer that orders the transactions of many rollups and executes cross-rollup bundles atomically.
 
-Each package imports only from the rows below it:
+Each package imports only from those listed after it:
 
     cli         the commands
     testing     the simulator, devnets, fault injection, load and conformance tests

@@ -64,9 +64,9 @@ def example(
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     """
-    # A wheel holds the examples as data, so that it adds no package named `examples` to its users' environments.
-    if (packaged := Path(__file__).parent / "data").is_dir():
-        sys.path.insert(0, str(packaged))
+    # A wheel holds the examples as data. Their directory goes first, because py-libp2p installs a package `examples`.
+    packaged = Path(__file__).parent / "data"
+    sys.path.insert(0, str(packaged if packaged.is_dir() else Path(__file__).parents[3]))
     if name != "frontrun":
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name in ("staking", "bridge", "frontrun"):

@@ -1,8 +1,8 @@
 """Generate, run and test networks of real node processes.
 
 `network` generates keys and a genesis, `directory` writes them to disk, `process` forks the nodes and `supervisor`
-monitors them. `load` generates traffic. The `devnet`, `init` and `load` commands are built on these modules and handle
-their output. `Devnet` runs a network from Python, `faults` injects faults into it, and `chaos` checks the results.
+monitors them. The `devnet` and `init` commands are built on these modules and handle their output. `api.Devnet` runs a
+network from Python, and `faults` injects faults into it.
 """
 
 from typing import TYPE_CHECKING

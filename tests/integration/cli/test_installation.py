@@ -26,9 +26,9 @@ def run(directory: Path, script: str) -> None:
     environment |= {"CHECKOUT": str(ROOT), "CC": "false", "UV_PYTHON": os.path.realpath(sys.executable)}
     environment |= {"UV_TOOL_DIR": str(directory / "tools"), "UV_TOOL_BIN_DIR": str(directory / "bin")}
     subprocess.run(["sh", "-ec", script], cwd=directory, env=environment, timeout=TIMEOUT_SECONDS, check=True)
-    installed = {path.name for path in directory.glob("**/site-packages/*")}
-    assert "sequencer" in installed
-    assert not installed & {"fastecdsa", "examples"}
+    (record,) = directory.glob("**/lib/*/site-packages/shared_sequencer_node-*/RECORD")
+    assert not re.search(r"^examples/", record.read_text(), re.MULTILINE)
+    assert not (record.parents[1] / "fastecdsa").exists()
 
 
 def test_installed_tool_runs_an_example_and_the_vectors(tmp_path: Path) -> None:
