@@ -42,7 +42,7 @@ def test_revert_codes_match_the_code() -> None:
 
 
 def test_admission_reasons_are_listed_in_the_order_of_the_checks() -> None:
-    documented = [row[1] for row in read_rows("A3 · Admission checks", 1)]
+    documented = [row[1] for row in read_rows("Stateful checks", 0)]
     assert documented == [Reason(reason).value for reason in documented]
     sequence = ["SEQUENCE_USED", "SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED"]
     assert documented == [*sequence, "STATE_FULL", "PENDING_FULL", "OUTBOX_FULL"]
