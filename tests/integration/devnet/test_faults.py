@@ -69,6 +69,7 @@ def test_paused_node_does_not_respond_and_gets_the_faults_that_it_missed(pair: D
     wait_until(lambda: int(pair.call("full0", "seq_status")["clock_skew_ms"] or 0) < -3_500_000, MAX_SECONDS, "skew")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "inject",
     [

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from scripts.build_contracts import ARTIFACTS, build_artifacts
 from tests.support.tools import needs_node
 
 
+@pytest.mark.slow
 @needs_node
 def test_recompiling_the_sources_reproduces_the_artifacts() -> None:
     assert build_artifacts() == {path.name: path.read_text() for path in ARTIFACTS.iterdir()}
