@@ -8,7 +8,7 @@ import trio
 from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.rpc_queue import RpcQueue
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE_BYTES
 from p2p.py_libp2p.gossipsub import MAX_IHAVE_IDS, HardenedRouter, PeerQueue
@@ -45,7 +45,7 @@ async def test_iwant_with_repeated_ids_sends_the_message_once() -> None:
     assert sum(len(packet.publish) for packet in await harness.drain()) == 1
 
 
-async def test_iwant_responses_are_rate_limited() -> None:
+async def test_iwant_responses_are_rate_limited(mock_clock: MockClock) -> None:
     """The 2 MiB burst covers 28 messages at a cost of 64 + 8 KiB each."""
     harness = GossipHarness()
     for number in range(100):
