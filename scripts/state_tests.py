@@ -5,7 +5,7 @@
 PATH is a file or a directory. A `.json` file has the format of `GeneralStateTests` in ethereum/tests. A `.jsonl.xz`
 file has one test per line, with its `name`, `env`, `pre`, and the Cancun entries of `post` as `cases`.
 
-Each transaction passes through the node's decoder, admission check and VM, with all precompiles enabled. The limits
+Each transaction passes through the node's decoder, admission check and VM, under the Cancun rules. The limits
 that only the sequencer has do not apply. The script then compares the Patricia root of the state and the hash of the
 logs. Tests that need blob transactions, or an empty account in the initial state, fail.
 """
@@ -29,14 +29,14 @@ from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
+from sequencer.protocol.ethereum.transaction import Fork, InvalidTransactionError, Transaction, decode_transaction
 from sequencer.protocol.ethereum.trie import compute_trie_root
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
+from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, run_to_end
-from sequencer.vm.evm.pyevm.interpreter import execute_transaction
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 
@@ -81,7 +81,7 @@ def run_test(test: Json) -> Iterator[str | None]:
     environment = _parse_environment(test["env"])
     state = _build_state(test["pre"], environment.number)
     for case in test["cases"]:
-        vm = EvmVM(ROLLUP, CONFIG.parameters, execute_transaction, state)
+        vm = EvmVM(ROLLUP, CONFIG.parameters, Engine(Fork.CANCUN), state)
         logs: tuple[Log, ...] = ()
         try:
             transaction = _admit(_parse_hex(case["txbytes"]), vm, environment)
@@ -99,7 +99,7 @@ def run_test(test: Json) -> Iterator[str | None]:
 
 
 def _admit(raw: bytes, vm: EvmVM, environment: Environment) -> Transaction:
-    transaction = decode_transaction(raw)
+    transaction = decode_transaction(raw, fork=Fork.CANCUN)
     # The node's stateless checks compare these three fields with its own chain ids and constants.
     if transaction.chain_id not in (None, environment.chain_id):
         raise InvalidTransactionError("invalid chain id")
@@ -123,11 +123,9 @@ def _parse_environment(env: Json) -> Environment:
         number=int(env["currentNumber"], 16),
         timestamp=int(env["currentTimestamp"], 16),
         gas_limit=int(env["currentGasLimit"], 16),
-        has_slow_precompiles=True,
         base_fee=int(env["currentBaseFee"], 16),
         coinbase=_parse_hex(env["currentCoinbase"]),
         prev_randao=int(env["currentRandom"], 16).to_bytes(32),
-        excess_blob_gas=int(env.get("currentExcessBlobGas", "0"), 16),
     )
 
 

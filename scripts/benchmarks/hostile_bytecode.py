@@ -21,12 +21,12 @@ from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
-from sequencer.protocol.ethereum.block import BASE_FEE, EvmBlock
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
-from sequencer.protocol.parameters import MAX_ITEM_GAS
+from sequencer.protocol.parameters import Parameters
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key, make_evm_state
 
 CHAIN_ID = 901
@@ -43,7 +43,7 @@ class Measurement(NamedTuple):
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("programs", nargs="*", metavar="PROGRAM", default=[*PROGRAMS, "full_block"])
-    parser.add_argument("--gas", type=int, default=MAX_ITEM_GAS)
+    parser.add_argument("--gas", type=int, default=Parameters().evm_max_item_gas)
     options = parser.parse_args()
     if unknown := set(options.programs) - {*PROGRAMS, "full_block"}:
         parser.error(f"unknown program {min(unknown)}; choose from {', '.join(PROGRAMS)} and full_block")
@@ -67,7 +67,7 @@ def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Meas
     genesis, key, to = replace(GENESIS, rollups=(rollup,)), derive_key(0), TARGET.to_bytes(20)
     items = []
     for nonce, gas in enumerate(gas_limits):
-        transaction = Transaction(chain_id=CHAIN_ID, nonce=nonce, max_fee_per_gas=BASE_FEE, gas=gas, to=to)
+        transaction = Transaction(chain_id=CHAIN_ID, nonce=nonce, max_fee_per_gas=MIN_BASE_FEE, gas=gas, to=to)
         item = encode_evm_item([sign_transaction(transaction, key).raw])
         items.append((item, check_item(item, genesis.item_rules, VERIFY)))
     engine = ExecutionEngine(genesis)

@@ -20,11 +20,11 @@ from sequencer.api import methods
 from sequencer.api.transactions import RawTransaction
 from sequencer.cli.output import print_result
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.parameters import MAX_ITEM_GAS
+from sequencer.protocol.parameters import Parameters
 from sequencer.sdk.client import Client
 from sequencer.testing.bench.network import bench_network
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
@@ -39,7 +39,7 @@ METRIC = 'sequencer_events_total{event="views_nullified"}'
 def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--validators", type=int, default=4)
-    parser.add_argument("--gas", type=int, default=MAX_ITEM_GAS)
+    parser.add_argument("--gas", type=int, default=Parameters().evm_max_item_gas)
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
     with bench_network("erc20", accounts=2, validators=options.validators) as network:
@@ -66,7 +66,7 @@ async def measure(genesis: Genesis, nodes: Sequence[NodeProcess], gas: int) -> d
 async def run_initcode(client: Client, nonce: int, code: bytes, gas: int) -> bool:
     """Send a contract creation, wait for its receipt and return whether it committed."""
     chain_id = client.genesis.rollups[0].chain_id
-    unsigned = Transaction(chain_id=chain_id, nonce=nonce, max_fee_per_gas=BASE_FEE, gas=gas, data=code)
+    unsigned = Transaction(chain_id=chain_id, nonce=nonce, max_fee_per_gas=MIN_BASE_FEE, gas=gas, data=code)
     signed = sign_transaction(unsigned, derive_key(0))
     await client.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(encode_evm_item([signed.raw]))))
     return (await client.wait_for_final(signed.hash, WAIT_SECONDS)).status is Status.COMMIT

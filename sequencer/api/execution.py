@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from sequencer.api.encoding import U64, Hex, Hex32, StrictStruct, to_hex
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account, read_code
 
 OPEN, EXECUTE, FINALIZE = "exec_open", "exec_execute", "exec_finalize"
@@ -88,7 +88,7 @@ def make_client_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
         "config": {"chainId": rollup.chain_id},
         "timestamp": hex(genesis.time_ms // 1_000),
         "gasLimit": hex(BLOCK_GAS_LIMIT),
-        "baseFeePerGas": hex(BASE_FEE),
+        "baseFeePerGas": hex(MIN_BASE_FEE),
         "difficulty": "0x0",
         "alloc": accounts,
     }

@@ -15,8 +15,6 @@ MAX_LEGS = 16
 """Limit on the legs of one bundle."""
 MAX_DECIDE_WITHIN = 256
 """Limit on the heights for which a bundle may wait for its verdicts."""
-MAX_ITEM_GAS = 8_000_000
-"""Limit on the sum of the gas limits of one Ethereum transaction or bundle (A34)."""
 MAX_COMMITTEE_SIZE = 128
 MAX_LANES_MEMORY_BYTES = 64 << 20
 """LANE_MEM: the memory budget for pushed batches. Lanes share it equally (L3)."""
@@ -112,12 +110,12 @@ class Parameters(WireStruct, frozen=True):
     """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
     fee_per_key_height: U64 = 1_000
     """The fee per key that a slow bundle holds and per height (A25)."""
-    evm_gas_per_second: Annotated[int, Meta(ge=1, le=10**9)] = 2_000_000
-    """The gas that all embedded EVM rollups together may spend per second of block time (A34)."""
-    evm_gas_burst: Annotated[int, Meta(ge=1, le=10**9)] = 8_000_000
-    """The gas that they can save up while they are idle (A34)."""
-    evm_slow_precompiles: bool = False
-    """Enables the precompiles 0x08 to 0x0a and unbounded MODEXP. One call can then stall a node for seconds (A34)."""
+    evm_gas_per_second: Annotated[int, Meta(ge=1, le=10**9)] = 10_000_000
+    """The gas that each embedded EVM rollup may spend per second of block time. Above half, its fee rises (A34)."""
+    evm_gas_burst: Annotated[int, Meta(ge=1, le=10**9)] = 1 << 24
+    """The gas that each of them can save up while it is idle (A34)."""
+    evm_max_item_gas: Annotated[int, Meta(ge=1 << 24, le=10**9)] = 1 << 24
+    """Limit on the sum of the gas limits of one Ethereum transaction or bundle. The default is that of EIP-7825."""
     epoch_ms: Annotated[int, Meta(ge=500, le=MAX_PERIOD_MS)] = _HOUR_MS
     """T_EPOCH: the first block that is at least this much later than an epoch's start closes the epoch (E3)."""
     stake_unit: Annotated[int, Meta(ge=1, le=U32_MAX)] = 1_000_000
@@ -127,8 +125,8 @@ class Parameters(WireStruct, frozen=True):
 
     @property
     def evm_block_gas_limit(self) -> int:
-        """The most gas that a block can use, since its last item may overdraw the budget (A34)."""
-        return self.evm_gas_burst + MAX_ITEM_GAS
+        """The most gas that a block can use, from the rollup's budget and that of encrypted bundles (A34)."""
+        return 2 * (self.evm_gas_burst + self.evm_max_item_gas)  # The last item may overdraw each budget.
 
     def validate(self) -> None:
         if self.pace_ms > 2 * self.view_timeout_base_ms:

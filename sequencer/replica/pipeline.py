@@ -79,13 +79,9 @@ def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock
     }
 
 
-def sum_gas_used(executed: ExecutedBlock) -> dict[Digest, int]:
-    """Return the gas that each bundle of Ethereum transactions used in the block, by item id."""
-    totals: dict[Digest, int] = {}
-    for sealed in executed.evm_blocks:
-        for included in sealed.transactions:
-            totals[included.item_id] = totals.get(included.item_id, 0) + included.gas_used
-    return totals
+def map_gas_used(executed: ExecutedBlock) -> dict[bytes, int]:
+    """Return the gas that each Ethereum transaction used in the block, by its encoding."""
+    return {each.raw: each.gas_used for sealed in executed.evm_blocks for each in sealed.transactions}
 
 
 def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:

@@ -23,7 +23,7 @@ from sequencer.replica.pipeline import (
     classify_items,
     find_capacity_rejections,
     map_consumed_sequences,
-    sum_gas_used,
+    map_gas_used,
 )
 from sequencer.replica.sync_scheduler import SyncScheduler
 
@@ -186,12 +186,12 @@ class StepLoop:
             for _, checked in checks
             if isinstance(checked, ClientItem)
         ]
-        touched = dict.fromkeys(
-            key for checked in items if isinstance(checked, ClientItem) for key, _ in checked.nonces
-        )
+        submitted = [checked for checked in items if isinstance(checked, ClientItem)]
+        touched = dict.fromkeys(key for checked in submitted for key, _ in checked.nonces)
+        touched.update((key, None) for checked in submitted for key in checked.authorities)
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
         self._services.mempool.on_executed(
-            touched, own, self._epoch.engine.height, now, consumers, over_capacity, sum_gas_used(done.executed)
+            touched, own, self._epoch.engine.height, now, consumers, over_capacity, map_gas_used(done.executed)
         )
         self._apply_slowdown()
         engine, schedule = self._epoch.engine, self._epoch.snapshot_schedule

@@ -20,7 +20,7 @@ from sequencer.protocol.items.item import ClientItem, SignedBundle, check_plaint
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.light.client import LightClient
 from sequencer.protocol.light.committees import VerifiedCommittees, verify_committees
-from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_ITEM_GAS
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import Account, sign_bundle
 from sequencer.sdk.epoch_sync import get_time_ms, verify_with_sync
@@ -75,9 +75,9 @@ async def fetch_committees(light: LightClient, node: RpcCaller, max_age_seconds:
     )
 
 
-def round_gas(gas: int) -> int:
+def round_gas(gas: int, max_gas: int) -> int:
     """Return the gas to declare in public: the next power of two, within the limits."""
-    return gas and min(MAX_ITEM_GAS, max(MIN_DECLARED_GAS, 1 << (gas - 1).bit_length()))
+    return gas and min(max_gas, max(MIN_DECLARED_GAS, 1 << (gas - 1).bit_length()))
 
 
 def encrypt_item(
@@ -104,7 +104,9 @@ def encrypt_item(
             problem = f"a validator of epoch {committee.epoch} has no encryption key"
             raise LocalError(f"encrypt: {problem}, so this network accepts only plain bundles", check="encrypt.keys")
         recipients.append(allocation.recipients)
-    bundle = make_encrypted_bundle(item, header, recipients, payer.encryption_seed, round_gas(gas))
+    bundle = make_encrypted_bundle(
+        item, header, recipients, payer.encryption_seed, round_gas(gas, genesis.parameters.evm_max_item_gas)
+    )
     # The network would charge for the encrypted bundle before it could find these faults.
     plaintext = check_plaintext(item, bundle, genesis.item_rules, verify_ed25519)
     if isinstance(plaintext, Rejection):

@@ -32,7 +32,7 @@ from sequencer.api.results import DROPPED_STATUSES, AccountResponse
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.state import make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
@@ -93,7 +93,7 @@ class Call:
     value: int = 0
     gas: int | None = None
     nonce: int | None = None
-    max_fee_per_gas: int = BASE_FEE
+    max_fee_per_gas: int = MIN_BASE_FEE
     max_priority_fee_per_gas: int = 0
     """A tip buys no priority. It is only needed to replace a pending transaction."""
 

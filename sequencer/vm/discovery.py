@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from importlib.metadata import EntryPoints, entry_points
 
-from sequencer.protocol.chain.genesis import Genesis, Plugin, Rollup
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Plugin, Rollup
 from sequencer.protocol.codec import convert
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import SEND, validate_name
@@ -19,6 +19,8 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer
 from sequencer.vm.definition import VMDefinition
+from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
+from sequencer.vm.evm.vm import make_evm_factory
 from sequencer.vm.registry import BUILTIN_VMS, check_version, is_builtin, list_executed, make_vm_factory
 
 ENTRY_POINT_GROUP = "sequencer.vms"
@@ -65,7 +67,9 @@ def load_rollup_vm(rollup: Rollup) -> VMDefinition:
 
 def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> dict[str, VMDefinition]:
     """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`."""
-    vms = dict(BUILTIN_VMS)
+    # A node must keep voting while another thread computes an expensive precompile.
+    evm = VMDefinition(make_factory=partial(make_evm_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
+    vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
         if rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)

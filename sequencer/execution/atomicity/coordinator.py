@@ -57,7 +57,7 @@ from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedEntry
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.protocol.items.leaves import ExecutionEntry
-from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
+from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.state.journal import Journal, measure_entry
@@ -121,7 +121,7 @@ class Coordinator:
         if isinstance(checked, SignedBundle):
             return self._apply_bundle(index, checked.bundle, is_forced, is_decrypted)
         if isinstance(checked, EvmBundle):
-            return self._apply_evm_bundle(index, checked, is_forced)
+            return self._apply_evm_bundle(index, checked, is_forced, is_decrypted)
         if isinstance(checked, ListedEntry):
             return self._apply_entry(index, checked)
         item_id = compute_item_id(item_bytes, checked)
@@ -223,13 +223,13 @@ class Coordinator:
         fee = self._decide(item, bundle, outcome, run)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
-    def _apply_evm_bundle(self, index: int, bundle: EvmBundle, is_forced: bool) -> Sliced[ItemResult]:
+    def _apply_evm_bundle(
+        self, index: int, bundle: EvmBundle, is_forced: bool, is_decrypted: bool
+    ) -> Sliced[ItemResult]:
         evm = EvmRunner(self._forced_config, self._block, self._system, self.evm.vms) if is_forced else self.evm
-        rejection = evm.check(bundle)
-        if rejection is not None or (evm.available_gas <= 0 and not is_forced):
-            reason = Reason.GAS_FULL if rejection is None else rejection.reason
-            return ItemResult(index, bundle.id, Status.INADMISSIBLE, reason.value, 0)
-        outcome, failure, _, _ = yield from evm.apply(bundle)
+        if rejection := evm.check(bundle) or evm.check_capacity(bundle, is_decrypted):
+            return ItemResult(index, bundle.id, Status.INADMISSIBLE, rejection.reason.value, 0)
+        outcome, failure, _, _ = yield from evm.apply(bundle, is_decrypted)
         self._decisions.add_evm_bundle(bundle, (self._block.height, index), outcome, failure)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, 0)
 

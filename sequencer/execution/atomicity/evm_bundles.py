@@ -15,9 +15,9 @@ from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
 from sequencer.protocol.ethereum.revert import describe_revert
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account, read_storage
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import RollupId
@@ -31,6 +31,7 @@ from sequencer.vm.interface import VM, BlockContext, LegFailure
 _SUMMARIES = {
     "HALT": "out of gas or another exceptional halt",
     "INSUFFICIENT": "insufficient funds for gas * price + value",
+    "NONCE": "an earlier leg has used the sender's nonce",
     "CONDITION": "a false condition",
 }
 
@@ -58,7 +59,7 @@ class EvmRunner:
         self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
 
     def check(self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None) -> Rejection | None:
-        """Return why the bundle is inadmissible, apart from the gas budget. A rejection costs nothing (A31).
+        """Return why the bundle is inadmissible, apart from `check_capacity`. A rejection costs nothing (A31).
 
         A mempool passes `reserved`, the wei that each sender needs for its earlier transactions. Nonces may then be
         ahead of the state.
@@ -79,7 +80,7 @@ class EvmRunner:
                     return Rejection(Reason.SEQUENCE_USED, path, f"nonce too low: {nonces}")
                 if transaction.nonce > account.nonce and reserved is None:
                     return Rejection(Reason.SEQUENCE_GAP, path, f"nonce too high: {nonces}")
-                if account.code_hash != EMPTY_CODE_HASH:
+                if account.code_hash != EMPTY_CODE_HASH and not is_delegated(self.vms[rollup].state, account):
                     return Rejection(Reason.BAD_SIGNATURE, path, "sender not an eoa")
                 costs[payer] = reserved.get(payer, 0) if reserved else 0
             costs[payer] += bundle.get_max_cost(transaction)
@@ -90,31 +91,52 @@ class EvmRunner:
             return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
         return None
 
-    @property
-    def available_gas(self) -> int:
-        """The rest of the gas budget. Bundles are admitted while it is positive (A34)."""
-        return gas_budget.get_available_gas(self.system.get_amount, self.block.time_ms, self.config.parameters)
+    def check_capacity(self, bundle: EvmBundle, is_decrypted: bool = False) -> Rejection | None:
+        """Return why the bundle must wait for a lower base fee or for gas. Neither stops a forced item (A31, A34)."""
+        if self.config.is_forced:
+            return None
+        for index, demand in enumerate(bundle.demands):
+            if demand.max_fee < (base_fee := self.vms[demand.budget].base_fee):
+                detail = (
+                    f"max fee per gas less than block base fee: maxFeePerGas: {demand.max_fee}, baseFee: {base_fee}"
+                )
+                return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+        read, time_ms = self.system.get_amount, self.block.time_ms
+        for rollup in () if is_decrypted else bundle.rollups:  # A block has set aside the gas of a plaintext (H6).
+            if gas_budget.get_available_gas(read, rollup, time_ms, self.config.parameters) <= 0:
+                return Rejection(Reason.GAS_FULL, "item")
+        return None
 
-    def apply(self, bundle: EvmBundle) -> Sliced[EvmResult]:
-        """Run an admitted bundle. If it aborts, every leg consumes its nonce and pays, and nothing else changes."""
+    def apply(self, bundle: EvmBundle, is_decrypted: bool = False) -> Sliced[EvmResult]:
+        """Run an admitted bundle. If it aborts, every leg consumes its nonce and pays, and nothing else changes.
+
+        The exception is a plain transaction that fails in the EVM. As on Ethereum, its authorizations take effect.
+        """
         checkpoints = {self.vms[rollup]: self.vms[rollup].checkpoint() for rollup in bundle.rollups}
         executions: list[Execution] = []
         failure = self._check_conditions(bundle) or (yield from self._run_legs(bundle, executions))
-        outcome = self._find_outcome(failure, checkpoints)
+        growth = _measure_growth(checkpoints)
+        outcome = self._find_outcome(failure, growth)
         spent = [each.gas_spent for each in executions]
-        spent += [each.intrinsic_gas for each in bundle.transactions[len(executions) :]]
-        if outcome is not COMMIT:
+        spent += [each.min_gas for each in bundle.transactions[len(executions) :]]
+        has_failed_alone = bundle.is_plain and bool(executions) and executions[0].error is not None
+        if outcome is COMMIT or (has_failed_alone and self._has_room(growth)):
+            charged = [each.gas_used for each in executions]
+        else:
             for vm, checkpoint in checkpoints.items():
                 vm.revert(checkpoint)
             for rollup, transaction, gas in zip(bundle.rollups, bundle.transactions, spent, strict=True):
                 self.vms[rollup].charge(transaction, gas)
-        if growth := _measure_growth(checkpoints):
+            charged, growth = spent, _measure_growth(checkpoints)
+        if growth:
             self.system.add(STATE_BYTES_KEY, growth)
-        gas_budget.spend_gas(self.system, sum(spent), self.block.time_ms, self.config.parameters)
+        for rollup, gas in zip(bundle.rollups, spent, strict=True):
+            budget = ENCRYPTED_BUDGET if is_decrypted else rollup
+            gas_budget.spend_gas(self.system, budget, gas, self.block.time_ms, self.config.parameters)
         receipts = []
         for index, transaction in enumerate(bundle.transactions):
             execution = executions[index] if index < len(executions) else None
-            receipts.append(_make_receipt(bundle, transaction, execution, outcome is COMMIT, spent[index]))
+            receipts.append(_make_receipt(bundle, transaction, execution, outcome is COMMIT, charged[index]))
             yield from self.vms[bundle.rollups[index]].include(receipts[-1])
         return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
 
@@ -124,7 +146,9 @@ class EvmRunner:
             if index:
                 yield
             vm, path = self.vms[rollup], f"legs[{index}]"
-            balance = read_account(vm.state, transaction.sender).balance
+            nonce, balance, _ = read_account(vm.state, transaction.sender)
+            if nonce != transaction.nonce:  # The code of a delegated sender has created a contract.
+                return LegFailure(rollup, "NONCE", path, f"nonce {transaction.nonce}", f"nonce {nonce}")
             if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
                 return LegFailure(rollup, "INSUFFICIENT", path, "success", _describe_funds(transaction, balance, cost))
             environment, messages = vm.get_environment(self.block), mailbox.make_transient_storage()
@@ -142,13 +166,13 @@ class EvmRunner:
             )
         return None
 
-    def _find_outcome(self, failure: LegFailure | None, checkpoints: Mapping[EvmVM, int]) -> BundleOutcome:
+    def _find_outcome(self, failure: LegFailure | None, growth: int) -> BundleOutcome:
         no_reason = None if failure is None else f"{self.config.names[failure.rollup]}:{failure.reason}"
-        outcome, growth = apply_commit_rule(no_reason, None, is_waiting=False) or COMMIT, _measure_growth(checkpoints)
-        is_full = (
-            growth > 0 and self.system.get_amount(STATE_BYTES_KEY) + growth > self.config.parameters.max_state_bytes
-        )
-        return STATE_FULL if outcome is COMMIT and is_full else outcome
+        outcome = apply_commit_rule(no_reason, None, is_waiting=False) or COMMIT
+        return STATE_FULL if outcome is COMMIT and not self._has_room(growth) else outcome
+
+    def _has_room(self, growth: int) -> bool:
+        return growth <= 0 or self.system.get_amount(STATE_BYTES_KEY) + growth <= self.config.parameters.max_state_bytes
 
     def _check_conditions(self, bundle: EvmBundle) -> LegFailure | None:
         for index, condition in enumerate(bundle.terms.conditions):
@@ -199,17 +223,10 @@ def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> int:
 
 
 def _make_receipt(
-    bundle: EvmBundle, transaction: Transaction, execution: Execution | None, is_committed: bool, gas_spent: int
+    bundle: EvmBundle, transaction: Transaction, execution: Execution | None, is_committed: bool, gas: int
 ) -> IncludedTransaction:
-    if is_committed and execution is not None:
-        gas, logs, revert_data = execution.gas_used, execution.logs, b""
-    else:
-        has_reverted = execution is not None and execution.error == REVERTED
-        gas, logs, revert_data = (
-            gas_spent,
-            (),
-            execution.output[:MAX_REVERT_DATA_BYTES] if execution and has_reverted else b"",
-        )
+    logs = execution.logs if execution and is_committed else ()
+    revert_data = execution.output[:MAX_REVERT_DATA_BYTES] if execution and execution.error == REVERTED else b""
     return IncludedTransaction(transaction.raw, transaction.sender, bundle.id, is_committed, gas, logs, revert_data)
 
 

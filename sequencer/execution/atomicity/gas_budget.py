@@ -1,29 +1,29 @@
-"""The token bucket that limits the gas which all embedded EVM rollups execute per second of block time (A34).
+"""The token buckets that limit the gas which is executed per second of block time (A34).
 
-Consensus does not look into items, so it cannot limit a block's gas. Two keys of the system state hold the bucket:
+Consensus does not look into items, so it cannot limit a block's gas. Each embedded EVM rollup has its own budget.
+Encrypted bundles hide their rollups, so they share one more. Two keys of the system state hold each budget:
 
-    gas/debt    the gas spent and not yet refilled, as of `gas/time`
-    gas/time    the block time of the last update, in milliseconds
+    gas/<budget>/debt    the gas spent and not yet refilled, as of the time below
+    gas/<budget>/time    the block time of the last update, in milliseconds
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.journal import Journal
 
-DEBT_KEY = "gas/debt"
-TIME_KEY = "gas/time"
+
+def get_available_gas(read_amount: Callable[[str], int], budget: BudgetId, time_ms: int, parameters: Parameters) -> int:
+    """Return a bucket's level at a block time. An item is admitted while it is positive, and may overdraw it."""
+    refill = parameters.evm_gas_per_second * (time_ms - read_amount(f"gas/{budget}/time")) // 1_000
+    return parameters.evm_gas_burst - max(0, read_amount(f"gas/{budget}/debt") - refill)
 
 
-def get_available_gas(read_amount: Callable[[str], int], time_ms: int, parameters: Parameters) -> int:
-    """Return the bucket's level at a block time. An item is admitted while it is positive, and may overdraw it."""
-    refill = parameters.evm_gas_per_second * (time_ms - read_amount(TIME_KEY)) // 1_000
-    return parameters.evm_gas_burst - max(0, read_amount(DEBT_KEY) - refill)
-
-
-def spend_gas(system: Journal, gas: int, time_ms: int, parameters: Parameters) -> None:
-    """Take the gas that an item spent from the bucket."""
-    system.set(DEBT_KEY, parameters.evm_gas_burst - get_available_gas(system.get_amount, time_ms, parameters) + gas)
-    system.set(TIME_KEY, time_ms)
+def spend_gas(system: Journal, budget: BudgetId, gas: int, time_ms: int, parameters: Parameters) -> None:
+    """Take the gas that a leg spent from a bucket."""
+    available = get_available_gas(system.get_amount, budget, time_ms, parameters)
+    system.set(f"gas/{budget}/debt", parameters.evm_gas_burst - available + gas)
+    system.set(f"gas/{budget}/time", time_ms)

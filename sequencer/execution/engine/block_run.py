@@ -24,7 +24,6 @@ from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import (
-    GAS_PER_WORK,
     CertifiedSegment,
     CheckedItem,
     ClientItem,
@@ -37,7 +36,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import GAS_PER_SLICE, Sliced
+from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.interface import VM, BlockContext
 
 WORK_PER_FLUSH = 512
@@ -48,8 +47,10 @@ OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
 CLAIMS_PER_WORK = 32
 """The number of state entries or claims that a closing block processes per unit of a step's budget."""
-WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
-"""The work of one slice of an item that can pause."""
+WORK_PER_EVM_ITEM = 4
+"""The work of the last slice of an Ethereum transaction or bundle, which for most is the only one."""
+WORK_PER_PAUSE = 16
+"""The work of any earlier slice. Hostile code fills these, and takes up to 7 ms for each."""
 
 
 class BlockRun:
@@ -178,13 +179,12 @@ class BlockRun:
             else:
                 self._paused = result
                 try:
-                    while work < max_work:
-                        work += WORK_PER_SLICE
-                        next(self._paused)
+                    next(self._paused)
+                    work += WORK_PER_PAUSE
                     break
                 except StopIteration as finished:
                     result = cast(ItemResult, finished.value)
-                    self._paused, max_work = None, 0  # Lets the caller flush between items.
+                    self._paused, work = None, work + WORK_PER_EVM_ITEM
             self.results.append(result)
             self.leaves.add(checked, result.item_id)
             if work >= max_work or self._coordinator.has_queued_items:

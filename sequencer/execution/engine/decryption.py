@@ -19,6 +19,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_label, get_block_capacity, get_declared_gas, unpad
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import ClientItem, check_plaintext
 from sequencer.protocol.items.outcome import ItemResult, Reason, Rejection, Status
 from sequencer.protocol.primitives import ValidatorIndex
@@ -162,7 +163,9 @@ class BlockDecryption:
     def _admit(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
         """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
         parameters, room = self._genesis.parameters, get_block_capacity(self._allocation)
-        available_gas = gas_budget.get_available_gas(system.get_amount, self._header.time_ms, parameters)
+        available_gas = gas_budget.get_available_gas(
+            system.get_amount, ENCRYPTED_BUDGET, self._header.time_ms, parameters
+        )
         for bundle in bundles:
             fee, gas = fees.compute_fee(bundle, parameters), get_declared_gas(bundle)
             rejection = system_state.check_payer(system, bundle, self._header.height, fee)

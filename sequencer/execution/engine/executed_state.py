@@ -20,11 +20,18 @@ from sequencer.execution.engine.explanations import AncestorWait, ExplanationTab
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
+from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.evm_bundle import EVM_ACCOUNT_BYTES, EvmBundle, split_evm_account
+from sequencer.protocol.items.evm_bundle import (
+    ENCRYPTED_BUDGET,
+    EVM_ACCOUNT_BYTES,
+    BudgetId,
+    EvmBundle,
+    split_evm_account,
+)
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
@@ -54,6 +61,7 @@ class ExecutedState:
         for height in decided:
             self._window.append(height)
         self._explanations = ExplanationTable()
+        self._admission_runner: EvmRunner | None = None
         self.evm_histories = {rollup: EvmHistory(version.states[rollup]) for rollup in config.evm_rollups}
         """The recent states of each embedded EVM rollup."""
 
@@ -62,7 +70,7 @@ class ExecutedState:
         for each in decided:
             self._explanations.add(each)
         self._history.append(version)
-        self._latest = version
+        self._latest, self._admission_runner = version, None
         self._window.append(decided_height)
 
     @property
@@ -199,12 +207,24 @@ class ExecutedState:
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
         """Check Ethereum transactions for the mempool, as `EvmRunner.check` describes."""
-        return self.make_evm_runner().check(bundle, reserved)
+        if self._admission_runner is None:  # Checks write nothing, so one runner serves them all until the next block.
+            self._admission_runner = self.make_evm_runner()
+        return self._admission_runner.check(bundle, reserved)
 
-    @property
-    def available_gas(self) -> int:
-        """The rest of the EVM rollups' gas budget after the latest block (A34)."""
-        return gas_budget.get_available_gas(self._get_system_amount, self.time_ms, self._config.parameters)
+    def get_available_gas(self, budget: BudgetId) -> int:
+        """Return the rest of a gas budget after the latest block (A34)."""
+        return gas_budget.get_available_gas(self._get_system_amount, budget, self.time_ms, self._config.parameters)
+
+    def get_base_fee(self, budget: BudgetId) -> int:
+        """Return the base fee of a rollup's next block in wei. Encrypted bundles show no fee, so theirs is 0."""
+        if budget == ENCRYPTED_BUDGET:
+            return 0
+        return compute_next_base_fee(read_head(self._latest.states[budget]), self._config.parameters)
+
+    def is_delegated(self, account: bytes) -> bool:
+        """Return whether an account from `make_evm_account` delegates to a contract (EIP-7702)."""
+        rollup, address = split_evm_account(account)
+        return is_delegated(self._latest.states[rollup], read_account(self._latest.states[rollup], address))
 
     def get_failures(self, bundle_id: Digest) -> tuple[LegFailure, ...]:
         """Return the leg failures of a recently aborted bundle."""

@@ -23,7 +23,7 @@ from sequencer.node.rpc.dispatch import CallContext, Handler, Handlers
 from sequencer.node.rpc.eth.objects import format_transaction
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.items.wrapper import check_wrapped_transactions
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
@@ -73,7 +73,7 @@ class ClientEndpoint:
         self._constants: dict[str, object] = {
             "eth_accounts": [],
             "eth_chainId": hex(rollup.chain_id),
-            "eth_gasPrice": hex(BASE_FEE),
+            "eth_gasPrice": hex(MIN_BASE_FEE),
             "eth_maxPriorityFeePerGas": "0x0",
             "eth_syncing": False,
             "net_version": str(rollup.chain_id),
@@ -97,7 +97,7 @@ class ClientEndpoint:
                 return await self._reader.read(method, params) or (pending and format_transaction(pending))
             case "eth_feeHistory", _:  # The client does not know that the next block has the same base fee.
                 history = await self._reader.read(method, params)
-                return history | {"baseFeePerGas": [hex(BASE_FEE)] * len(history.get("baseFeePerGas", ()))}
+                return history | {"baseFeePerGas": [hex(MIN_BASE_FEE)] * len(history.get("baseFeePerGas", ()))}
             case "eth_sendRawTransaction", [raw]:
                 return await self._send([read_data(raw, "$[0]", MAX_ITEM_BYTES)], 0)
             case "seq_sendRawBundle", [bundle]:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from itertools import islice
 
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import ClientItem
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import ChannelKey, Digest, RollupId
 
 MAX_RECENT_HASHES = 4_096
 
@@ -18,6 +18,8 @@ class EvmIndex:
     def __init__(self) -> None:
         self.bundles: dict[Digest, EvmBundle] = {}
         """The bundle or plain transaction that contains each transaction hash."""
+        self.authorities: Counter[ChannelKey] = Counter()
+        """The number of transactions with an EIP-7702 authorization of each account."""
         self.arrivals = 0
         """The number of transactions added so far."""
         self._recent: deque[tuple[RollupId, Digest]] = deque(maxlen=MAX_RECENT_HASHES)
@@ -26,12 +28,18 @@ class EvmIndex:
         """Index the item's Ethereum transactions, if it has any."""
         if not isinstance(bundle, EvmBundle):
             return
+        for key in bundle.authorities:
+            self.authorities[key] += 1
         for rollup, transaction in zip(bundle.rollups, bundle.transactions, strict=True):
             self.bundles[transaction.hash] = bundle
             self._recent.append((rollup, transaction.hash))
             self.arrivals += 1
 
     def remove(self, bundle: ClientItem) -> None:
+        for key in bundle.authorities:
+            self.authorities[key] -= 1
+            if not self.authorities[key]:
+                del self.authorities[key]
         for transaction in bundle.transactions if isinstance(bundle, EvmBundle) else ():
             if self.bundles.get(transaction.hash) is bundle:
                 del self.bundles[transaction.hash]

@@ -1,19 +1,23 @@
-"""Release Ethereum transactions no faster than the gas budget admits them (A34, O10).
+"""Release Ethereum transactions no faster than each gas budget admits them, and the highest tips first (A34, O10).
 
-A transaction that is ordered while the budget is spent has no effect and counts as spam against its lane (L9). The gas
-that a transaction needs is unknown until it runs, and its gas limit is a poor estimate because unused gas is free. The
-pacer therefore scales the limits by the fraction that recent transactions really used. Both amounts exclude the
-intrinsic gas, which every transaction spends. The declared gas of an encrypted bundle counts in full, because a block
-sets all of it aside (H6). Declaring gas costs nothing, so encrypted and plain transactions can each take at most half
-of the share away from the other kind (O11).
+A transaction that is ordered while its budget is spent or its fee is too low has no effect, and counts as spam against
+its lane (L9). The gas that a transaction needs is unknown until it runs, and its gas limit is a poor estimate because
+unused gas is free. A pacer therefore scales the limits by the fraction that recent transactions really used. Both
+amounts exclude the gas that every transaction spends. The declared gas of an encrypted bundle counts in full, because
+a block sets all of it aside (H6).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import heapq
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Protocol
 
-from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.evm_bundle import BudgetId, GasDemand
+from sequencer.protocol.primitives import ChannelKey
 
 PRIOR_GAS = 1_000_000
 """Counts as declared and used, so that the estimate equals the gas limit until much gas has been left unused."""
@@ -23,41 +27,100 @@ MEMORY_BLOCKS = 8
 """Each block reduces the weight of earlier ones by the inverse of this number."""
 
 
+class GasState(Protocol):
+    """The budgets and prices after the latest executed block."""
+
+    def get_available_gas(self, budget: BudgetId) -> int: ...
+
+    def get_base_fee(self, budget: BudgetId) -> int: ...
+
+
+@dataclass(slots=True)
+class BudgetQueue:
+    """One node's demand on one budget."""
+
+    waiting: dict[ChannelKey, GasDemand] = field(default_factory=dict)
+    """The channels whose next transaction waits for gas or for a lower base fee, in order of arrival."""
+    min_tip: int = 0
+    """The highest tip that is still waiting. A transaction that offers less must not overtake it."""
+    backlog_certain: int = 0
+    backlog_possible: int = 0
+    recently_possible: int = 0
+    recently_used: int = 0
+
+
 class GasPacer:
-    """Limits the expected gas of a node's backlog to its share of the budget that was left after the latest block."""
+    """Limits the expected gas of a node's backlog to its share of each budget."""
 
-    def __init__(self, committee_size: int) -> None:
-        self.committee_size = committee_size
-        self._backlog_encrypted = 0
-        self._backlog_intrinsic = 0
-        self._backlog_declared = 0
-        self._recently_declared = 0
-        self._recently_used = 0
+    def __init__(self, committee_size: int, state: GasState) -> None:
+        self.committee_size, self.state = committee_size, state
+        self.queues: defaultdict[BudgetId, BudgetQueue] = defaultdict(BudgetQueue)
 
-    def add_backlog(self, bundle: ClientItem, count: int) -> None:
-        """Record that a bundle has entered the backlog (`count` is 1) or left it (-1)."""
-        if isinstance(bundle, EvmBundle):
-            self._backlog_intrinsic += count * bundle.intrinsic_gas
-            self._backlog_declared += count * (bundle.gas - bundle.intrinsic_gas)
-        else:
-            self._backlog_encrypted += count * bundle.gas
+    def add_backlog(self, demands: Iterable[GasDemand], sign: int) -> None:
+        """Record that an item has entered the backlog (`sign` is 1) or left it (-1)."""
+        for demand in demands:
+            queue = self.queues[demand.budget]
+            queue.backlog_certain += sign * demand.certain
+            queue.backlog_possible += sign * demand.possible
 
-    def on_executed(self, usage: Iterable[tuple[ClientItem, int]], available_gas: int) -> None:
-        """Learn from the gas that the backlog's bundles used in a block. A spent budget discards what was learned."""
-        if available_gas <= 0:
-            self._recently_declared = self._recently_used = 0
-            return
-        self._recently_declared = self._recently_declared * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
-        self._recently_used = self._recently_used * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
-        for bundle, gas_used in usage:
-            if isinstance(bundle, EvmBundle):
-                self._recently_declared += bundle.gas - bundle.intrinsic_gas
-                self._recently_used += max(0, gas_used - bundle.intrinsic_gas)
+    def on_executed(self, usage: Iterable[tuple[GasDemand, int]]) -> None:
+        """Learn from the gas that the backlog used in a block. A spent budget discards what was learned about it."""
+        for queue in self.queues.values():
+            queue.recently_possible = queue.recently_possible * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
+            queue.recently_used = queue.recently_used * (MEMORY_BLOCKS - 1) // MEMORY_BLOCKS
+        for demand, gas_used in usage:
+            queue = self.queues[demand.budget]
+            queue.recently_possible += demand.possible
+            queue.recently_used += max(0, gas_used - demand.certain)
+        for budget, queue in self.queues.items():
+            if self.state.get_available_gas(budget) <= 0:
+                queue.recently_possible = queue.recently_used = 0
 
-    def admits(self, available_gas: int, is_encrypted: bool = False) -> bool:
+    def has_room(self, budget: BudgetId) -> bool:
         """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""
-        declared = PRIOR_GAS + self._recently_declared
-        used = min(declared, PRIOR_GAS + SAFETY_FACTOR * self._recently_used)
-        plain = self._backlog_intrinsic + self._backlog_declared * used // declared
-        own, other = (self._backlog_encrypted, plain) if is_encrypted else (plain, self._backlog_encrypted)
-        return own * self.committee_size + min(other * self.committee_size, available_gas // 2) < available_gas
+        queue = self.queues[budget]
+        possible = PRIOR_GAS + queue.recently_possible
+        used = min(possible, PRIOR_GAS + SAFETY_FACTOR * queue.recently_used)
+        expected = queue.backlog_certain + queue.backlog_possible * used // possible
+        return expected * self.committee_size < self.state.get_available_gas(budget)
+
+    def get_tip(self, demand: GasDemand) -> int:
+        """Return the wei per gas that the demand offers above the base fee. It is negative if its fee is too low."""
+        return min(demand.max_priority_fee, demand.max_fee - self.state.get_base_fee(demand.budget))
+
+    def find_unmet(self, demands: Iterable[GasDemand]) -> GasDemand | None:
+        """Return the first demand for which an item has to wait, or None if it may enter the backlog."""
+        for demand in demands:
+            if self.get_tip(demand) < self.queues[demand.budget].min_tip or not self.has_room(demand.budget):
+                return demand
+        return None
+
+    def is_queued(self, demand: GasDemand) -> bool:
+        """Return whether transactions already wait for the demand's budget."""
+        return bool(self.queues[demand.budget].waiting)
+
+    def outbids_waiting(self, demands: Iterable[GasDemand]) -> bool:
+        """Return whether an item offers more than everything that was left waiting after the latest block."""
+        return all(self.get_tip(each) > self.queues[each.budget].min_tip for each in demands)
+
+    def is_waiting(self, key: ChannelKey) -> bool:
+        return any(key in queue.waiting for queue in self.queues.values())
+
+    def stop_waiting(self, key: ChannelKey) -> None:
+        for queue in self.queues.values():
+            queue.waiting.pop(key, None)
+
+    def serve(self, promote: Callable[[ChannelKey], None]) -> None:
+        """Call `promote` for the waiting channels by descending tip and then by arrival, while budgets have room."""
+        for budget, queue in list(self.queues.items()):
+            turns = count()
+            heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]
+            heapq.heapify(heap)
+            while heap and heap[0][0] <= 0 and self.has_room(budget):
+                key = heapq.heappop(heap)[2]
+                queue.min_tip = max(0, -heap[0][0]) if heap else 0
+                served = queue.waiting.get(key)
+                promote(key)
+                if (following := queue.waiting.get(key)) is not None and following != served:
+                    heapq.heappush(heap, (-self.get_tip(following), next(turns), key))
+            queue.min_tip = max(0, -heap[0][0]) if heap else 0

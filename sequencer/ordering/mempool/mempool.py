@@ -12,13 +12,14 @@ proportion to its rank for a transaction's channel, so that usually only one inc
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
+from sequencer.ordering.mempool.delegation import check_delegations
 from sequencer.ordering.mempool.evm_index import EvmIndex
-from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.gas_pacing import GasPacer, GasState
 from sequencer.ordering.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
 from sequencer.ordering.mempool.ranking import compute_channel_rank
 from sequencer.ordering.mempool.replacement import check_replacement
@@ -44,7 +45,7 @@ from sequencer.protocol.host.effects import (
 )
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import MAX_ENCRYPTED_PER_BLOCK
-from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle
+from sequencer.protocol.items.evm_bundle import AdmissionState, EvmBundle, GasDemand
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import Parameters
@@ -71,19 +72,18 @@ INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 MAX_FINALIZATION_TIMES = 1_024
 _OVERLOADED = Rejection(Reason.QUEUE_FULL, "item", "the node has a backlog; wait, then resend from this item onwards")
 _NO_CONSUMERS: Mapping[Nonce, Digest] = {}
-_NO_GAS: Mapping[Digest, int] = {}
+_NO_GAS: Mapping[bytes, int] = {}
 AddToLane: TypeAlias = Callable[[Digest, bytes, Instant], bool]
 """Queues (item id, item bytes, now) for the next batch and returns False if the lane is full."""
 
 
-class AccountState(AdmissionState, Protocol):
+class AccountState(AdmissionState, GasState, Protocol):
     """The part of the latest executed state that admission reads."""
 
     @property
     def time_ms(self) -> int: ...
 
-    @property
-    def available_gas(self) -> int: ...
+    def is_delegated(self, account: bytes) -> bool: ...
 
     def get_sequence(self, payer: Address, channel: int) -> int: ...
 
@@ -153,13 +153,13 @@ class Mempool:
         self._lane_queue: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels waiting for lane capacity, in service order."""
         self._certified_height = 0
-        self._queues = TransactionQueues()
+        self._pacer = GasPacer(committee_size, accounts)
+        self._queues = TransactionQueues(self._pacer)
         self._entries, self._channels = self._queues.entries, self._queues.channels
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
         self._by_timestamp = TimerQueue()
-        self._pacer = GasPacer(committee_size)
         self._decryption_pacer = DecryptionPacer(committee_size)
         self._responses = PendingResponses()
         self.dropped = DroppedTxs()
@@ -298,7 +298,7 @@ class Mempool:
         now: Instant,
         consumers: Mapping[Nonce, Digest] = _NO_CONSUMERS,
         over_capacity: Container[Digest] = (),
-        gas_used: Mapping[Digest, int] = _NO_GAS,
+        gas_used: Mapping[bytes, int] = _NO_GAS,
     ) -> None:
         """Drop consumed, expired and old transactions after a block, and requeue those that were ordered too early.
 
@@ -309,15 +309,14 @@ class Mempool:
             now: The current time.
             consumers: The bundle that consumed each (channel, sequence number) in the block.
             over_capacity: Bundles rejected by a rollup's pending limit. They are dropped and may be resubmitted.
-            gas_used: The gas that each bundle of Ethereum transactions used in the block.
+            gas_used: The gas that each Ethereum transaction used in the block, by its encoding.
         """
         self._executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._channels)
         passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
-        usage = [(entry.signed, gas_used[entry.id]) for entry in consumed if entry.id in gas_used]
-        self._pacer.on_executed(usage, self._accounts.available_gas)
+        self._pacer.on_executed(_list_gas_usage(consumed, gas_used))
         for done in consumed:
             self._drop_consumed(done, consumers)
         for item_id in own_delivered:
@@ -340,14 +339,7 @@ class Mempool:
 
     def _serve_paced(self, now: Instant) -> None:
         """Give the channels that wait for a pacer their turns."""
-        for key in list(self._queues.awaiting_gas):
-            if not self._pacer.admits(self._accounts.available_gas):
-                break
-            self._promote(key, now)
-        for key in list(self._queues.awaiting_declared_gas):
-            if not (self._decryption_pacer.admits() and self._pacer.admits(self._accounts.available_gas, True)):
-                break
-            self._promote(key, now)
+        self._pacer.serve(lambda key: self._promote(key, now))
         for key in list(self._queues.awaiting_decryption):
             if not self._decryption_pacer.admits():
                 break
@@ -405,6 +397,7 @@ class Mempool:
         """Switch to the state and lane of a snapshot or of a new epoch. Call `resume` next."""
         self._decryption_pacer.rebind(committee_size, encrypted_per_block)
         self._committee_size = self._pacer.committee_size = committee_size
+        self._pacer.state = accounts
         self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
 
     def resume(self, now: Instant) -> None:
@@ -467,7 +460,12 @@ class Mempool:
             return None
         entry = self._make_entry(signed, now, is_gossiped)
         queues = self._get_queues(entry)
-        rejection = self._check(entry, queues) or check_replacement(entry, queues) or self._make_room(entry, queues)
+        rejection = (
+            self._check(entry, queues)
+            or check_replacement(entry, queues)
+            or check_delegations(entry, queues, self._channels, self.evm_index, self._accounts.is_delegated)
+            or self._make_room(entry, queues)
+        )
         if rejection is None:
             self.counters.admitted += 1
             self._insert(entry, queues, now)
@@ -537,7 +535,7 @@ class Mempool:
             gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
         include_ms = now.mono_ms + delay_ms
         window = self.gossip_window if is_gossiped else self.client_window
-        pacer = self._pacer if signed.gas else None
+        pacer = self._pacer if signed.demands else None
         decryption_pacer = self._decryption_pacer if signed.is_encrypted else None
         return MempoolEntry(
             signed, window, now.mono_ms, is_gossiped, include_ms, gossip_ms, pacer, decryption_pacer, delay_ms
@@ -567,7 +565,7 @@ class Mempool:
         keys = [key]
         while keys:
             if (key := keys.pop()) in self._channels:
-                keys += self._queues.unpark(key, lambda: self._accounts.available_gas, now.mono_ms)
+                keys += self._queues.unpark(key, now.mono_ms)
                 keys += self._add_ready_to_lane(key, now)
 
     def _add_ready_to_lane(self, key: ChannelKey, now: Instant) -> list[ChannelKey]:
@@ -656,3 +654,10 @@ class Mempool:
             self._reservations.update(nonce, None if newest is None else newest.signed)
             if nonce[0] not in self._channels:
                 self._lane_queue.pop(nonce[0], None)
+
+
+def _list_gas_usage(entries: Iterable[MempoolEntry], gas_used: Mapping[bytes, int]) -> Iterator[tuple[GasDemand, int]]:
+    for entry in entries if gas_used else ():
+        if isinstance(entry.signed, EvmBundle):
+            legs = zip(entry.signed.demands, entry.signed.transactions, strict=True)
+            yield from ((demand, gas_used[each.raw]) for demand, each in legs if each.raw in gas_used)

@@ -8,10 +8,12 @@ advances only when it can do so in each of them.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count, takewhile
+from typing import Any
 
+from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -89,16 +91,13 @@ def _get_max_successors(entry: MempoolEntry) -> int:
 class TransactionQueues:
     """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
 
-    def __init__(self) -> None:
+    def __init__(self, pacer: GasPacer) -> None:
+        self._pacer = pacer
         self.entries: dict[Digest, MempoolEntry] = {}
         """In order of admission."""
         self.channels: dict[ChannelKey, ChannelQueue] = {}
         self.throttled: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction waits only for the admission window, in service order."""
-        self.awaiting_gas: dict[ChannelKey, None] = {}
-        """Channels whose next parked transaction waits for the gas budget, in service order."""
-        self.awaiting_declared_gas: dict[ChannelKey, None] = {}
-        """The same for encrypted bundles, which take their turns separately."""
         self.awaiting_decryption: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
@@ -129,15 +128,19 @@ class TransactionQueues:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
-        lacks_gas = entry.pacer is not None and bool(self._get_gas_wait_list(entry))
+        lacks_gas = entry.pacer is not None and any(self._pacer.is_queued(each) for each in entry.signed.demands)
         lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
-        if (lacks_gas or lacks_decryption) and self.is_full_for(
-            entry, 1 / 4 if _extends_queue(entry, queues) else 1 / 2
-        ):
+        if (lacks_gas or lacks_decryption) and self.is_full_for(entry, self._get_waiting_share(entry, queues)):
             # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
             resource = "gas" if lacks_gas else "decryption"
             return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
         return None
+
+    def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> float:
+        """Return the part of the mempool that an entry may fill if others already wait for the same capacity."""
+        if _extends_queue(entry, queues):
+            return 1 / 4
+        return 3 / 4 if entry.pacer is not None and self._pacer.outbids_waiting(entry.signed.demands) else 1 / 2
 
     def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
         """Return whether a new entry exceeds this share of a limit of the whole mempool."""
@@ -187,16 +190,11 @@ class TransactionQueues:
 
     def _stop_waiting(self, key: ChannelKey) -> None:
         self.throttled.pop(key, None)
-        self.awaiting_gas.pop(key, None)
-        self.awaiting_declared_gas.pop(key, None)
+        self._pacer.stop_waiting(key)
         self.awaiting_decryption.pop(key, None)
 
     def _waits_for_capacity(self, key: ChannelKey) -> bool:
-        lists = (self.awaiting_gas, self.throttled, self.awaiting_declared_gas, self.awaiting_decryption)
-        return any(key in waiting for waiting in lists)
-
-    def _get_gas_wait_list(self, entry: MempoolEntry) -> dict[ChannelKey, None]:
-        return self.awaiting_gas if entry.decryption_pacer is None else self.awaiting_declared_gas
+        return key in self.throttled or key in self.awaiting_decryption or self._pacer.is_waiting(key)
 
     def _rewind(self, entry: MempoolEntry) -> None:
         for key, sequence in entry.channels.items():
@@ -222,7 +220,7 @@ class TransactionQueues:
                         entry.leave_backlog()
                         gaps += entry.channels.items()
 
-    def unpark(self, key: ChannelKey, available_gas: Callable[[], int], now_ms: int) -> list[ChannelKey]:
+    def unpark(self, key: ChannelKey, now_ms: int) -> list[ChannelKey]:
         """Make a channel's transactions ready, until one is missing or has to wait for capacity or another channel.
 
         Returns the other channels of the transactions that became ready.
@@ -235,10 +233,7 @@ class TransactionQueues:
             if newest.stage is EntryStage.HELD and not newest.is_in_backlog:
                 if not has_predecessors(newest, self.channels):
                     break
-                if (waiting := self._find_wait_list(newest, available_gas)) is not None:
-                    if queue.first_unready > start or key not in waiting:
-                        self._stop_waiting(key)  # The other waiting channels get the next turn.
-                    waiting[key] = None
+                if self._wait_for_capacity(key, newest, has_had_turn=queue.first_unready > start):
                     return others
                 others += [other for other in newest.channels if other != key]
             for entry in slot:
@@ -247,15 +242,24 @@ class TransactionQueues:
         self._stop_waiting(key)
         return others
 
-    def _find_wait_list(self, entry: MempoolEntry, available_gas: Callable[[], int]) -> dict[ChannelKey, None] | None:
-        """Return the channels with which the entry has to wait, or None if it may enter the backlog."""
-        if _follows_other_kind(entry, self.channels):
-            return self.awaiting_decryption
-        if entry.decryption_pacer is not None and not entry.decryption_pacer.admits():
-            return self.awaiting_decryption
-        if entry.pacer is not None and not entry.pacer.admits(available_gas(), entry.decryption_pacer is not None):
-            return self._get_gas_wait_list(entry)
-        return None if entry.window.admits(entry.payer) else self.throttled
+    def _wait_for_capacity(self, key: ChannelKey, entry: MempoolEntry, has_had_turn: bool) -> bool:
+        """Put the channel on a wait list unless its next entry may enter the backlog, and return whether it waits."""
+        waiting: dict[ChannelKey, Any]
+        demand = None
+        if _follows_other_kind(entry, self.channels) or (
+            entry.decryption_pacer and not entry.decryption_pacer.admits()
+        ):
+            waiting = self.awaiting_decryption
+        elif entry.pacer is not None and (demand := self._pacer.find_unmet(entry.signed.demands)):
+            waiting = self._pacer.queues[demand.budget].waiting
+        elif entry.window.admits(entry.payer):
+            return False
+        else:
+            waiting = self.throttled
+        if has_had_turn or key not in waiting:
+            self._stop_waiting(key)  # The other waiting channels get the next turn.
+        waiting[key] = demand
+        return True
 
     def requeue(self, entry: MempoolEntry) -> None:
         """Take back a transaction that the lane has ordered without effect."""

@@ -100,7 +100,7 @@ class MempoolEntry:
 
     def _report_to_pacer(self, count: int) -> None:
         if self.pacer is not None:
-            self.pacer.add_backlog(self.signed, count)
+            self.pacer.add_backlog(self.signed.demands, count)
         if self.decryption_pacer is not None:
             self.decryption_pacer.backlog += count
 

@@ -225,6 +225,7 @@ class ItemRules:
     client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The external rollups that an execution client runs, by chain id (A36)."""
     l1: L1Config | None = None
+    max_item_gas: int = Parameters().evm_max_item_gas
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -310,6 +311,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.is_embedded_evm},
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.has_execution_client},
             self.l1,
+            self.parameters.evm_max_item_gas,
         )
 
     @property

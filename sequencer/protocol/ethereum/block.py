@@ -1,9 +1,10 @@
-"""The blocks of an EVM rollup. Headers and receipts have the Cancun encoding, so tools can check their hashes (A33)."""
+"""The blocks of an EVM rollup. Headers and receipts have the Osaka encoding, so tools can check their hashes (A33)."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache
+from hashlib import sha256
 from typing import NamedTuple, cast
 
 from sequencer.protocol.codec import U32, U64, WireStruct
@@ -12,8 +13,8 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.ethereum.trie import compute_list_root
 
-BASE_FEE = 10**9
-"""The fixed base fee per gas in wei. It is burned."""
+MIN_BASE_FEE = 10**9
+"""The base fee per gas in wei while a rollup is not congested. Base fees are burned."""
 COINBASE = bytes(ADDRESS_BYTES)
 """Receives the priority fees. Nobody has its key."""
 BLOOM_BYTES = 256
@@ -42,11 +43,12 @@ class Header(NamedTuple):
     extra_data: bytes = b""
     prev_randao: bytes = _ZERO_HASH
     nonce: bytes = bytes(8)
-    base_fee_per_gas: int = BASE_FEE
+    base_fee_per_gas: int = MIN_BASE_FEE
     withdrawals_root: bytes = EMPTY_LIST_ROOT
     blob_gas_used: int = 0
     excess_blob_gas: int = 0
     parent_beacon_block_root: bytes = _ZERO_HASH
+    requests_hash: bytes = sha256().digest()
 
     def to_bytes(self) -> bytes:
         """Return the RLP encoding."""

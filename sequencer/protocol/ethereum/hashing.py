@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from Crypto.Hash.keccak import Keccak_Hash
 
+from sequencer.protocol.ethereum import native
 
-def keccak(data: bytes) -> bytes:
-    """Return the 32-byte Keccak-256 hash, which differs from SHA3-256 in its padding."""
+
+def compute_portable_keccak(data: bytes) -> bytes:
+    """Return the same result as `keccak` without the native extension, which takes about eight times as long."""
     return Keccak_Hash(data, 32, False).digest()
+
+
+keccak: Callable[[bytes], bytes] = compute_portable_keccak if native.LOAD_ERROR else native.extension.keccak
+"""Return the 32-byte Keccak-256 hash, which differs from SHA3-256 in its padding."""

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from itertools import count, takewhile
 from typing import NamedTuple, Protocol
 
+from sequencer.protocol.ethereum.authorization import DELEGATION_BYTES, DELEGATION_PREFIX
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.ethereum.hashing import keccak
 
@@ -95,6 +96,14 @@ def read_code(state: State, code_hash: bytes) -> bytes:
     """Return the code with this hash."""
     prefix = f"c/{code_hash.hex()}/"
     return b"".join(takewhile(bool, (read_bytes(state, f"{prefix}{index}") for index in count())))
+
+
+def is_delegated(state: State, account: Account) -> bool:
+    """Return whether an account's code is an EIP-7702 delegation, so that its key can still send transactions."""
+    if account.code_hash == EMPTY_CODE_HASH:
+        return False
+    code = read_bytes(state, f"c/{account.code_hash.hex()}/0")
+    return len(code) == DELEGATION_BYTES and code.startswith(DELEGATION_PREFIX)
 
 
 def read_head(state: State) -> Header:

@@ -1,24 +1,37 @@
-"""Signed Ethereum transactions of types 0 (legacy), 1 (EIP-2930) and 2 (EIP-1559), under the Cancun rules (A29)."""
+"""Signed Ethereum transactions of types 0 (legacy), 1 (EIP-2930), 2 (EIP-1559) and 4 (EIP-7702) (A29)."""
 
 from __future__ import annotations
 
+import enum
 from typing import TypeAlias
 
 from coincurve import PrivateKey
 from msgspec import Struct, structs
 
 from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import V_OFFSET, is_canonical, recover_address, sign_digest, to_address
 
-LEGACY, ACCESS_LIST, DYNAMIC_FEE = 0, 1, 2
+LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE = 0, 1, 2, 4
 ADDRESS_BYTES = 20
 MAX_INITCODE_BYTES = 49_152
 MAX_NONCE = 2**64 - 2
-_FIELD_COUNTS = {LEGACY: 9, ACCESS_LIST: 11, DYNAMIC_FEE: 12}
+MAX_FEE_BITS = 96
+"""With this limit, any gas limit times any fee fits in the 128 bits that revm has for it."""
+_FIELD_COUNTS = {LEGACY: 9, ACCESS_LIST: 11, DYNAMIC_FEE: 12, SET_CODE: 13}
 
 AccessList: TypeAlias = tuple[tuple[bytes, tuple[bytes, ...]], ...]
 """20-byte addresses, each with 32-byte storage keys."""
+
+
+class Fork(str, enum.Enum):
+    """A version of Ethereum's rules."""
+
+    CANCUN = "Cancun"
+    """For rollups that an execution client runs, and for Ethereum's state tests."""
+    OSAKA = "Osaka"
+    """For embedded EVM rollups."""
 
 
 class InvalidTransactionError(ValueError):
@@ -42,6 +55,8 @@ class Transaction(Struct, frozen=True, kw_only=True):
     value: int = 0
     data: bytes = b""
     access_list: AccessList = ()
+    authorizations: tuple[Authorization, ...] = ()
+    """Non-empty exactly for type 4."""
     v: int = 0
     """As encoded: the y parity, which for a legacy transaction also includes the chain id."""
     r: int = 0
@@ -52,10 +67,20 @@ class Transaction(Struct, frozen=True, kw_only=True):
     @property
     def intrinsic_gas(self) -> int:
         """The gas that is charged before any code runs."""
-        gas = 21_000 + 16 * len(self.data) - 12 * self.data.count(0)
+        gas = 21_000 + 16 * len(self.data) - 12 * self.data.count(0) + 25_000 * len(self.authorizations)
         for _, keys in self.access_list:
             gas += 2_400 + 1_900 * len(keys)
         return gas if self.to else gas + 32_000 + 2 * ((len(self.data) + 31) // 32)
+
+    @property
+    def floor_gas(self) -> int:
+        """The least gas that the calldata costs, whatever the code does (EIP-7623)."""
+        return 21_000 + 40 * len(self.data) - 30 * self.data.count(0)
+
+    @property
+    def min_gas(self) -> int:
+        """The lowest valid gas limit under Osaka. A leg that does not run pays for this much."""
+        return max(self.intrinsic_gas, self.floor_gas)
 
     @property
     def created_address(self) -> bytes | None:
@@ -67,26 +92,29 @@ class Transaction(Struct, frozen=True, kw_only=True):
         return min(self.max_fee_per_gas, base_fee + self.max_priority_fee_per_gas)
 
 
-def decode_transaction(raw: bytes, sender: bytes | None = None) -> Transaction:
+def decode_transaction(raw: bytes, sender: bytes | None = None, fork: Fork = Fork.OSAKA) -> Transaction:
     """Decode a transaction, recover its sender and check everything that does not depend on a chain.
 
     Args:
         raw: Untrusted bytes, as passed to `eth_sendRawTransaction`.
         sender: The sender if it is already known, which skips the recovery.
+        fork: The rules to apply.
 
     Raises:
         InvalidTransactionError: The transaction is malformed or invalid on every chain.
     """
     try:
-        transaction = _parse(raw)
+        transaction = _parse(raw, fork)
     except rlp.RlpError as error:
         raise InvalidTransactionError(f"rlp: {error}") from None
-    check_transaction(transaction)
-    return structs.replace(transaction, sender=sender or _recover_sender(transaction))
+    check_transaction(transaction, fork)
+    sender = sender or _recover_sender(transaction)
+    authorizations = tuple([each.recover() for each in transaction.authorizations])
+    return structs.replace(transaction, sender=sender, authorizations=authorizations)
 
 
-def check_transaction(transaction: Transaction) -> None:
-    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the Cancun rules."""
+def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None:
+    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the fork."""
     if not transaction.to and len(transaction.data) > MAX_INITCODE_BYTES:
         size = len(transaction.data)
         raise InvalidTransactionError(f"max initcode size exceeded: code size {size}, limit {MAX_INITCODE_BYTES}")
@@ -96,6 +124,17 @@ def check_transaction(transaction: Transaction) -> None:
         raise InvalidTransactionError("nonce has max value")
     if transaction.gas < (needed := transaction.intrinsic_gas):
         raise InvalidTransactionError(f"intrinsic gas too low: gas {transaction.gas}, minimum needed {needed}")
+    if fork is Fork.CANCUN:
+        return
+    if transaction.gas < (needed := transaction.floor_gas):
+        problem = "insufficient gas for floor data gas cost"
+        raise InvalidTransactionError(f"{problem}: gas {transaction.gas}, minimum needed {needed}")
+    if transaction.max_fee_per_gas >> MAX_FEE_BITS:
+        raise InvalidTransactionError(f"max fee per gas higher than 2^{MAX_FEE_BITS}-1")
+    if transaction.type == SET_CODE and not transaction.to:
+        raise InvalidTransactionError("EIP-7702 transaction cannot be used to create contract")
+    if transaction.type == SET_CODE and not transaction.authorizations:
+        raise InvalidTransactionError("EIP-7702 transaction with empty auth list")
 
 
 def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:
@@ -112,21 +151,23 @@ def get_address(private_key: bytes) -> bytes:
     return to_address(PrivateKey(private_key).public_key)
 
 
-def _parse(raw: bytes) -> Transaction:
+def _parse(raw: bytes, fork: Fork) -> Transaction:
     is_typed = bool(raw) and raw[0] < 0x80
-    if is_typed and raw[0] not in (ACCESS_LIST, DYNAMIC_FEE):
-        raise InvalidTransactionError(f"transaction type not supported: type {raw[0]}; use type 0, 1 or 2")
+    if is_typed and raw[0] not in (ACCESS_LIST, DYNAMIC_FEE) and (raw[0], fork) != (SET_CODE, Fork.OSAKA):
+        types = "0, 1, 2 or 4" if fork is Fork.OSAKA else "0, 1 or 2"
+        raise InvalidTransactionError(f"transaction type not supported: type {raw[0]}; use type {types}")
     kind, fields = (raw[0], rlp.decode(raw[1:])) if is_typed else (LEGACY, rlp.decode(raw))
     if not isinstance(fields, list) or len(fields) != _FIELD_COUNTS[kind]:
         raise rlp.RlpError(f"a transaction of type {kind} must be a list of {_FIELD_COUNTS[kind]} elements")
     values = iter(fields)
     chain_id = _parse_integer(next(values), "chainId") if is_typed else None
     nonce = _parse_integer(next(values), "nonce", 8)
-    tip = _parse_integer(next(values), "maxPriorityFeePerGas" if kind == DYNAMIC_FEE else "gasPrice")
-    max_fee = _parse_integer(next(values), "maxFeePerGas") if kind == DYNAMIC_FEE else tip
+    tip = _parse_integer(next(values), "maxPriorityFeePerGas" if kind >= DYNAMIC_FEE else "gasPrice")
+    max_fee = _parse_integer(next(values), "maxFeePerGas") if kind >= DYNAMIC_FEE else tip
     gas, to = _parse_integer(next(values), "gas", 8), _parse_bytes(next(values), "to", 0, ADDRESS_BYTES)
     value, data = _parse_integer(next(values), "value"), _parse_bytes(next(values), "data")
     access_list = _parse_access_list(next(values)) if is_typed else ()
+    authorizations = _parse_authorizations(next(values)) if kind == SET_CODE else ()
     v, r, s = (_parse_integer(next(values), name) for name in "vrs")
     return Transaction(
         type=kind,
@@ -139,6 +180,7 @@ def _parse(raw: bytes) -> Transaction:
         value=value,
         data=data,
         access_list=access_list,
+        authorizations=authorizations,
         v=v,
         r=r,
         s=s,
@@ -173,12 +215,35 @@ def _parse_access_list(value: rlp.Decoded) -> AccessList:
     return tuple(entries)
 
 
+def _parse_authorizations(value: rlp.Decoded) -> tuple[Authorization, ...]:
+    if not isinstance(value, list):
+        raise rlp.RlpError("authorizationList must be a list")
+    return tuple(map(_parse_authorization, value))
+
+
+def _parse_authorization(value: rlp.Decoded) -> Authorization:
+    if not isinstance(value, list) or len(value) != 6:
+        raise rlp.RlpError("an authorization must be [chainId, address, nonce, yParity, r, s]")
+    return Authorization(
+        _parse_integer(value[0], "an authorization's chainId"),
+        _parse_bytes(value[1], "an authorization's address", ADDRESS_BYTES),
+        _parse_integer(value[2], "an authorization's nonce", 8),
+        _parse_integer(value[3], "an authorization's yParity", 1),
+        _parse_integer(value[4], "an authorization's r"),
+        _parse_integer(value[5], "an authorization's s"),
+    )
+
+
 def _list_fields(transaction: Transaction) -> list[rlp.Encodable]:
     """Return the encoded fields that precede the signature."""
-    tip = [transaction.max_priority_fee_per_gas] if transaction.type == DYNAMIC_FEE else []
+    tip = [transaction.max_priority_fee_per_gas] if transaction.type >= DYNAMIC_FEE else []
     fields: list[rlp.Encodable] = [transaction.nonce, *tip, transaction.max_fee_per_gas, transaction.gas]
     fields += [transaction.to, transaction.value, transaction.data]
-    return fields if transaction.type == LEGACY else [transaction.chain_id or 0, *fields, transaction.access_list]
+    if transaction.type != LEGACY:
+        fields = [transaction.chain_id or 0, *fields, transaction.access_list]
+    if transaction.type == SET_CODE:
+        fields.append([each[:6] for each in transaction.authorizations])
+    return fields
 
 
 def _wrap(kind: int, fields: list[rlp.Encodable]) -> bytes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 
-from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum import native, rlp
 from sequencer.protocol.ethereum.hashing import keccak
 
 _EMPTY = rlp.encode(b"")
@@ -18,6 +18,8 @@ def compute_trie_root(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
 
 def compute_list_root(values: Iterable[bytes]) -> bytes:
     """Return the root of encoded transactions or receipts, which are keyed by their index."""
+    if native.LOAD_ERROR is None:
+        return native.extension.compute_list_root(list(values))
     return compute_trie_root((rlp.encode(index), value) for index, value in enumerate(values))
 
 

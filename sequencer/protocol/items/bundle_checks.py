@@ -23,7 +23,6 @@ from sequencer.protocol.items.bundle import (
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.wrapper import unwrap_transactions
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 BURN = "burn"
@@ -49,7 +48,7 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     if rejection := check_chain_and_window(bundle, rules.chain_id):
         return rejection
     if bundle.is_encrypted:
-        return _check_system_item(bundle) or _check_encrypted_bundle(bundle)
+        return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
     if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
         transactions = unwrap_transactions(bundle, rules)
         return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
@@ -94,13 +93,13 @@ def _check_system_item(bundle: Bundle) -> Rejection | None:
     return None
 
 
-def _check_encrypted_bundle(bundle: Bundle) -> Rejection | None:
+def _check_encrypted_bundle(bundle: Bundle, max_gas: int) -> Rejection | None:
     """Check the public fields. Execution verifies the ciphertexts after it has charged the fee (H4)."""
     leg = bundle.legs[0]
     gas = leg.operations[0].arguments[0] if len(leg.operations[0].arguments) == 1 else None
     for field, is_valid, requirement in (
         ("conditions", not leg.conditions, "must be empty"),
-        ("operations[0].arguments", type(gas) is int and gas <= MAX_ITEM_GAS, f"must be [gas <= {MAX_ITEM_GAS}]"),
+        ("operations[0].arguments", type(gas) is int and gas <= max_gas, f"must be [gas <= {max_gas}]"),
         ("entries", 1 <= len(leg.entries) <= MAX_CIPHERTEXTS, f"must be 1 to {MAX_CIPHERTEXTS} ciphertexts"),
     ):
         if not is_valid:

@@ -9,14 +9,14 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, ClassVar, Protocol
+from typing import Annotated, ClassVar, NamedTuple, Protocol, TypeAlias
 
 from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64, WireStruct, cached_property, decode, encode
 from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
@@ -26,8 +26,8 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import MAX_ITEM_GAS, MAX_LEGS, Parameters
-from sequencer.protocol.primitives import Digest, Expiry, Height, Nonce, RollupId
+from sequencer.protocol.parameters import MAX_LEGS, Parameters
+from sequencer.protocol.primitives import ChannelKey, Digest, Expiry, Height, Nonce, RollupId
 
 EVM_BUNDLE_KIND = 7
 MAX_CONDITIONS = 256
@@ -113,6 +113,24 @@ def peek_evm_bundle_id(item: bytes) -> Digest:
     return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]
 
 
+BudgetId: TypeAlias = RollupId
+"""Names a gas budget by the id of its embedded EVM rollup (A34)."""
+ENCRYPTED_BUDGET: BudgetId = 0
+"""The budget of all encrypted bundles, whose rollups are unknown when they are admitted (H6)."""
+
+
+class GasDemand(NamedTuple):
+    """What one leg or encrypted bundle asks of a budget, and what it offers in wei per gas."""
+
+    budget: BudgetId
+    certain: int
+    """The gas that it takes in any case."""
+    possible: int = 0
+    """The further gas that it may take."""
+    max_fee: int = 0
+    max_priority_fee: int = 0
+
+
 class AdmissionState(Protocol):
     """The executed state against which a mempool checks items."""
 
@@ -155,9 +173,19 @@ class EvmBundle:
         return sum(transaction.gas for transaction in self.transactions)
 
     @cached_property
-    def intrinsic_gas(self) -> int:
-        """The gas that the transactions spend even if no code runs."""
-        return sum(transaction.intrinsic_gas for transaction in self.transactions)
+    def demands(self) -> tuple[GasDemand, ...]:
+        """One for each leg."""
+        demands = []
+        for rollup, each in zip(self.rollups, self.transactions, strict=True):
+            gas = each.min_gas
+            demands.append(GasDemand(rollup, gas, each.gas - gas, each.max_fee_per_gas, each.max_priority_fee_per_gas))
+        return tuple(demands)
+
+    @cached_property
+    def authorities(self) -> tuple[ChannelKey, ...]:
+        """The accounts whose nonces the authorizations can use. Only a plain transaction has any."""
+        signers = dict.fromkeys(each.authority for each in self.transactions[0].authorizations)
+        return tuple([(make_evm_account(self.rollups[0], signer), 0) for signer in signers if signer is not None])
 
     @cached_property
     def nonces(self) -> tuple[Nonce, ...]:
@@ -190,7 +218,9 @@ class EvmBundle:
         """An upper estimate of the memory that the encoding and the decoded objects occupy (O8)."""
         objects = 4 * len(self.terms.conditions)
         for transaction in self.transactions:
-            objects += 16 + sum(3 + len(keys) for _, keys in transaction.access_list)
+            objects += (
+                18 + 10 * len(transaction.authorizations) + sum(3 + len(keys) for _, keys in transaction.access_list)
+            )
         return 1_024 + 3 * len(self.item_bytes) + 80 * objects
 
 
@@ -232,12 +262,15 @@ def make_evm_bundle(
             return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
         if transaction.chain_id not in rules.evm_rollups:
             return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(transaction.chain_id, rules.evm_rollups))
-        if gas > MAX_ITEM_GAS:
-            detail = f"exceeds block gas limit: gas {gas}, but a transaction or bundle may have at most {MAX_ITEM_GAS}"
+        if gas > (cap := rules.max_item_gas):
+            detail = f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle"
             return Rejection(Reason.OVERSIZE, path, detail)
-        if transaction.max_fee_per_gas < BASE_FEE:
-            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {BASE_FEE}"
+        if transaction.max_fee_per_gas < MIN_BASE_FEE:
+            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
             return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
+        if transaction.authorizations and terms.valid_until:
+            detail = "transaction type not supported in a bundle; send the EIP-7702 transaction alone first"
+            return Rejection(Reason.BAD_BINDING, path, detail)
         rollups.append(rules.evm_rollups[transaction.chain_id])
     for index, condition in enumerate(terms.conditions):
         if condition.chain_id not in rules.evm_rollups:

@@ -38,9 +38,11 @@ from sequencer.protocol.items.bundle_checks import check_bundle
 from sequencer.protocol.items.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, get_declared_gas
 from sequencer.protocol.items.evm_bundle import (
+    ENCRYPTED_BUDGET,
     EVM_BUNDLE_KIND,
     AdmissionState,
     EvmBundle,
+    GasDemand,
     check_evm_item,
     peek_evm_bundle_id,
 )
@@ -48,7 +50,7 @@ from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS, Parameters
-from sequencer.protocol.primitives import Digest, Epoch, Expiry, Height, Nonce, PublicKey, Signature
+from sequencer.protocol.primitives import ChannelKey, Digest, Epoch, Expiry, Height, Nonce, PublicKey, Signature
 from sequencer.protocol.signing import decode_signers
 
 
@@ -67,8 +69,8 @@ class ItemKind(enum.IntEnum):
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
 """The kinds that have leg leaves and an outcome."""
-GAS_PER_WORK = 1_000
-"""Executing this much gas takes about as long as a built-in transfer."""
+GAS_PER_WORK = 25_000
+"""Executing this much gas of ordinary contracts takes about as long as a built-in transfer."""
 INVALID_ITEM_KIND = 0
 """The kind under which a block lists an item that fails the stateless checks."""
 SYSTEM_ITEM_KIND = 6
@@ -118,9 +120,14 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
         return self.bundle.is_encrypted
 
     @property
-    def gas(self) -> int:
+    def demands(self) -> tuple[GasDemand, ...]:
         """The gas that an encrypted bundle declares for its plaintext. Any other bundle of operations needs none."""
-        return get_declared_gas(self.bundle) if self.bundle.is_encrypted else 0
+        gas = get_declared_gas(self.bundle) if self.bundle.is_encrypted else 0
+        return (GasDemand(ENCRYPTED_BUDGET, gas),) if gas else ()
+
+    @property
+    def authorities(self) -> tuple[ChannelKey, ...]:
+        return ()
 
     def compute_reservation(self, nonce: Nonce, parameters: Parameters) -> int:
         """Return the most that the bundle can take from its payer's fee balance."""
@@ -210,7 +217,7 @@ class _AccusationItem(WireStruct, frozen=True, tag=ACCUSATION_KIND, tag_field="k
 
 ClientItem: TypeAlias = SignedBundle | EvmBundle
 """An item that clients submit and mempools hold. Both kinds have the members that a mempool needs: `id`, `nonces`,
-`valid_from`, `expiry`, `gas`, `is_encrypted`, `compute_reservation` and `check`."""
+`valid_from`, `expiry`, `demands`, `authorities`, `is_encrypted`, `compute_reservation` and `check`."""
 CheckedEntry: TypeAlias = ClientItem | ListedEntry | Rejection
 """An inbox entry. A forced item stands for its entry."""
 
@@ -266,7 +273,7 @@ def get_work(checked: CheckedItem) -> int:
     """Return the estimated cost of executing the item, where a simple transfer costs 1."""
     if isinstance(checked, SignedBundle):
         return checked.bundle.work
-    return checked.gas // GAS_PER_WORK if isinstance(checked, EvmBundle) else 1
+    return 1 + checked.gas // GAS_PER_WORK if isinstance(checked, EvmBundle) else 1
 
 
 def estimate_decoded_bytes(item: bytes, checked: CheckedItem) -> int:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.ethereum.transaction import InvalidTransactionError, decode_transaction
+from sequencer.protocol.ethereum.transaction import Fork, InvalidTransactionError, decode_transaction
 from sequencer.protocol.items.bundle import Bundle, Leg, TimeWindow
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, check_binding, make_evm_bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -35,7 +35,7 @@ def check_wrapped_transactions(raws: Sequence[bytes], valid_until: int, rules: I
     transactions = []
     for index, raw in enumerate(raws):
         try:
-            transactions.append(decode_transaction(raw))
+            transactions.append(decode_transaction(raw, fork=Fork.CANCUN))
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
     # The checks are those of embedded rollups, applied to the other set of chain ids.

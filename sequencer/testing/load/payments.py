@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.sdk.evm import SignedItem, add_plaintext_marker, bind_and_sign
@@ -45,7 +45,7 @@ def sign_payments(
                 chain_id=rollup.chain_id,
                 sender=get_address(key),
                 nonce=nonces[key, rollup.chain_id] + sum(leg.chain_id == rollup.chain_id for leg in legs),
-                max_fee_per_gas=BASE_FEE,
+                max_fee_per_gas=MIN_BASE_FEE,
                 gas=EVM_GAS,
                 to=to,
                 value=wei,

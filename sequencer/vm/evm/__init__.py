@@ -1,4 +1,1 @@
-"""The VM of embedded EVM rollups (A33).
-
-Only the subpackage `pyevm` imports py-evm. That takes about a second, so `make_evm_factory` loads it on demand.
-"""
+"""The VM of embedded EVM rollups. `engine` runs single transactions on revm, and `vm` builds blocks from them."""

@@ -1,16 +1,14 @@
-"""The inputs and the result of running one Ethereum transaction, independently of the engine that runs it."""
+"""The inputs and the result of running one Ethereum transaction."""
 
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
-from typing import NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar
 
-from sequencer.protocol.ethereum.block import BASE_FEE, COINBASE, Log
-from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Log
 
-GAS_PER_SLICE = 20_000
-"""A running transaction pauses whenever it has consumed this much gas, which takes about 20 ms at worst."""
+GAS_PER_SLICE = 100_000
+"""A running transaction pauses whenever it has consumed this much gas, which takes about 7 ms at worst."""
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]
@@ -26,12 +24,19 @@ class Environment(NamedTuple):
     number: int
     timestamp: int
     gas_limit: int
-    has_slow_precompiles: bool = False
-    """Whether the precompiles that cannot be sliced are enabled and unbounded."""
-    base_fee: int = BASE_FEE
+    base_fee: int = MIN_BASE_FEE
     coinbase: bytes = COINBASE
     prev_randao: bytes = bytes(32)
-    excess_blob_gas: int = 0
+
+
+class Tracer(NamedTuple):
+    """What to record about a transaction."""
+
+    is_parity: bool
+    options: str
+    """In JSON, a list of Parity's trace types or else geth's tracing options."""
+    max_bytes: int
+    """Limit on the estimated size of the trace."""
 
 
 class Execution(NamedTuple):
@@ -45,23 +50,11 @@ class Execution(NamedTuple):
     gas_used: int
     """The gas that the sender pays for."""
     logs: tuple[Log, ...]
+    trace: bytes = b""
+    """The result of the `Tracer` in JSON, if there was one."""
 
 
 REVERTED = "execution reverted"
-
-
-class Interpreter(Protocol):
-    """An EVM implementation."""
-
-    def __call__(
-        self, journal: Journal, environment: Environment, transaction: Transaction, transient: TransientStorage
-    ) -> Sliced[Execution]:
-        """Apply a transaction, including its nonce and fees, to the journal, which must not be flushed meanwhile.
-
-        The caller has checked the intrinsic gas and that the sender can pay. `transient` is the initial content of the
-        transient storage. All slices must run in one thread. The caller may abandon the generator, and must then
-        revert or discard the journal.
-        """
 
 
 def run_to_end(computation: Generator[object, None, _T]) -> _T:

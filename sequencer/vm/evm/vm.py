@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cached_property, partial
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee, encode_excess
 from sequencer.protocol.ethereum.block import (
-    BASE_FEE,
     BLOOM_BYTES,
     COINBASE,
     EvmBlock,
@@ -17,12 +17,15 @@ from sequencer.protocol.ethereum.block import (
     compute_bloom,
     encode_receipt,
 )
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.native import require_engine
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import Environment, Execution, Interpreter, Sliced, TransientStorage
+from sequencer.vm.evm.engine import Engine
+from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
 from sequencer.vm.interface import BlockContext, VMFactory
 from sequencer.vm.journal_vm import JournalVM
 
@@ -31,11 +34,10 @@ EMPTY_BLOCK_SECONDS = 2
 LOGS_PER_SLICE = 128
 
 
-def make_evm_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
-    """Load the interpreter and return the factory of a rollup's VM."""
-    from sequencer.vm.evm.pyevm.interpreter import execute_transaction
-
-    return partial(EvmVM, rollup, genesis.parameters, execute_transaction)
+def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
+    """Return the factory of a rollup's VM, or raise `LocalError` without the engine. `Engine` explains the wait."""
+    require_engine(rollup.name)
+    return partial(EvmVM, rollup, genesis.parameters, Engine(wait_seconds=wait_seconds))
 
 
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
@@ -53,7 +55,7 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
 class EvmVM(JournalVM):
     """Runs transactions on a journal. It has no operations, and bundles of operations cannot address it (A29)."""
 
-    def __init__(self, rollup: Rollup, parameters: Parameters, interpreter: Interpreter, state: StateTree) -> None:
+    def __init__(self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree) -> None:
         super().__init__(state)
         self.rollup = rollup
         self.state: layout.State = self._journal
@@ -61,28 +63,48 @@ class EvmVM(JournalVM):
         self.sealed: EvmBlock | None = None
         """The block that `end_block` sealed, if any."""
         self._parameters = parameters
-        self._interpreter = interpreter
+        self._engine = engine
         self._transactions: list[IncludedTransaction] = []
         self._receipts: list[bytes] = []
         self._bloom = self._gas_used = 0
         self._has_deposits = False
 
+    @cached_property
+    def _open_block(self) -> Environment:
+        """What the parent determines about the next block. A VM seals at most one."""
+        parent = layout.read_head(self.state)
+        base_fee = compute_next_base_fee(parent, self._parameters)
+        randomness = keccak(layout.read_bytes(self.state, layout.make_block_hash_key(parent.number)))
+        return Environment(self.rollup.chain_id, parent.number + 1, 0, parent.gas_limit, base_fee, COINBASE, randomness)
+
+    @property
+    def base_fee(self) -> int:
+        """The base fee of the rollup's next block, in wei."""
+        return self._open_block.base_fee
+
     def get_environment(self, block: BlockContext) -> Environment:
         """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
-        head, timestamp = layout.read_head(self.state), block.time_ms // 1_000
-        is_slow = self._parameters.evm_slow_precompiles
-        return Environment(self.rollup.chain_id, head.number + 1, timestamp, head.gas_limit, is_slow)
+        return self._open_block._replace(timestamp=block.time_ms // 1_000)
 
     def execute_transaction(
-        self, transaction: Transaction, environment: Environment, transient: TransientStorage
+        self,
+        transaction: Transaction,
+        environment: Environment,
+        transient: TransientStorage,
+        tracer: Tracer | None = None,
     ) -> Sliced[Execution]:
-        """Run a transaction as `Interpreter` describes. `revert` undoes it, and only `include` adds it to the block."""
-        return self._interpreter(self._journal, environment, transaction, transient)
+        """Run a transaction as `Engine.execute` does. `revert` undoes it, and only `include` adds it to the block."""
+        if transaction.max_fee_per_gas < environment.base_fee:  # A forced transaction, or a call without fees (B8).
+            environment = environment._replace(base_fee=transaction.max_fee_per_gas)
+        return self._engine.execute(self._journal, environment, transaction, transient, tracer)
 
     def charge(self, transaction: Transaction, gas: int) -> None:
         """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""
-        price = transaction.get_gas_price(BASE_FEE)
-        for address, nonces, wei in ((transaction.sender, 1, -gas * price), (COINBASE, 0, gas * (price - BASE_FEE))):
+        price = transaction.get_gas_price(self.base_fee)
+        for address, nonces, wei in (
+            (transaction.sender, 1, -gas * price),
+            (COINBASE, 0, gas * max(0, price - self.base_fee)),
+        ):
             nonce, balance, code_hash = layout.read_account(self.state, address)
             account = layout.Account(nonce + nonces, balance + wei, code_hash)
             self._journal.set(layout.make_account_key(address), account.to_bytes())
@@ -124,6 +146,9 @@ class EvmVM(JournalVM):
             gas_limit=parent.gas_limit,
             gas_used=self._gas_used,
             timestamp=timestamp,
+            extra_data=encode_excess(parent, self._gas_used, timestamp, self._parameters),
+            prev_randao=self._open_block.prev_randao,
+            base_fee_per_gas=self.base_fee,
         )
         self.apply_writes(dict(layout.list_head_entries(header)))
         self.sealed = EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions))

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
@@ -135,7 +135,7 @@ async def test_A32_reverted_swap_changes_only_nonces_and_gas(
     for exchange, old, transaction_hash in zip(exchanges, before, item.hashes, strict=True):
         receipt = await evm.request(exchange.rollup, "eth_getTransactionReceipt", transaction_hash)
         assert (receipt["status"], receipt["logs"]) == ("0x0", [])
-        fee = int(receipt["gasUsed"], 16) * BASE_FEE
+        fee = int(receipt["gasUsed"], 16) * MIN_BASE_FEE
         assert fee > 0
         assert await read_state(evm, exchange) == replace(old, nonce=old.nonce + 1, wei=old.wei - fee)
     await assert_refused(evm, item.transactions, item.valid_until, REPLAYED)

@@ -15,7 +15,7 @@ from jsonschema import Draft201909Validator
 from sequencer.api.encoding import to_json
 from sequencer.node.rpc.eth import filters, logs
 from sequencer.node.rpc.eth.chain import Chain
-from sequencer.protocol.ethereum.block import BASE_FEE, Header
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.ethereum.state import read_head
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
@@ -41,7 +41,7 @@ async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> Non
     logger = await node.deploy(LOGGER)
     for kind in (0, 1, 2):
         access_list = ((BOB, (ONE,)),) if kind else ()
-        fields: dict[str, Any] = {"type": kind, "max_priority_fee_per_gas": BASE_FEE, "access_list": access_list}
+        fields: dict[str, Any] = {"type": kind, "max_priority_fee_per_gas": MIN_BASE_FEE, "access_list": access_list}
         digest = await check("eth_sendRawTransaction", sign(node.wallet.make(to=logger, data=ONE, **fields)).raw)
         await node.poll("eth_getTransactionReceipt", digest)
         receipt = await check("eth_getTransactionReceipt", digest)
@@ -120,9 +120,9 @@ async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: 
         "intrinsic gas too low": make(gas=20_999),
         "exceeds block gas limit": make(gas=8_000_001),
         "max fee per gas less than block base fee": make(max_fee_per_gas=1),
-        "max priority fee per gas higher": make(max_priority_fee_per_gas=2 * BASE_FEE),
+        "max priority fee per gas higher": make(max_priority_fee_per_gas=2 * MIN_BASE_FEE),
         "invalid chain id": make(chain_id=CHAIN_B),
-        "only replay-protected": make(chain_id=None, type=0, max_priority_fee_per_gas=BASE_FEE),
+        "only replay-protected": make(chain_id=None, type=0, max_priority_fee_per_gas=MIN_BASE_FEE),
         "oversized data": make(data=bytes(70_000), gas=10**6),
         "transaction type not supported": b"\3" + make()[1:],
         "transaction is a leg of a bundle": node.wallet.bind(node.wallet.make(nonce=1), valid_until=FOREVER)[0],

@@ -9,7 +9,7 @@ from typing import Any
 
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import Account, list_account_entries, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
@@ -59,7 +59,7 @@ class EvmHarness(EngineHarness):
         if "nonce" not in fields:
             fields["nonce"] = self.nonces[chain_id, sender]
             self.nonces[chain_id, sender] += 1
-        fields = {"gas": 100_000, "to": BOB, "max_fee_per_gas": BASE_FEE, **fields}
+        fields = {"gas": 100_000, "to": BOB, "max_fee_per_gas": MIN_BASE_FEE, **fields}
         return Transaction(chain_id=chain_id, sender=sender, **fields)
 
     def bind(

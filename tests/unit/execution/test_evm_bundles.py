@@ -14,7 +14,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.ethereum.block import BASE_FEE, COINBASE
+from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.ethereum.transaction import decode_transaction
@@ -72,10 +72,10 @@ def get_rejection(harness: EvmHarness, item: bytes) -> Reason:
 
 
 def test_A32_plain_transaction_moves_ether_burns_the_base_fee_and_has_its_hash_as_id(harness: EvmHarness) -> None:
-    transaction = harness.make(value=5, max_fee_per_gas=3 * BASE_FEE, max_priority_fee_per_gas=7)
+    transaction = harness.make(value=5, max_fee_per_gas=3 * MIN_BASE_FEE, max_priority_fee_per_gas=7)
     (result,) = harness.run(encode_plain(transaction)).results
     assert (result.status, result.item_id) == (Status.COMMIT, sign(transaction).hash)
-    assert harness.get_account(CHAIN_A, ALICE)[:2] == (1, ACCOUNT_BALANCE - 5 - 21_000 * (BASE_FEE + 7))
+    assert harness.get_account(CHAIN_A, ALICE)[:2] == (1, ACCOUNT_BALANCE - 5 - 21_000 * (MIN_BASE_FEE + 7))
     assert harness.get_account(CHAIN_A, BOB).balance == ACCOUNT_BALANCE + 5
     assert harness.get_account(CHAIN_A, COINBASE).balance == 21_000 * 7
 
@@ -95,7 +95,7 @@ def test_A32_aborted_bundle_changes_only_its_senders_nonces_and_gas(harness: Evm
     assert get_results(block) == [(Status.ABORT, "NO:evm-b:REVERT@legs[1]")]
     for chain_id, sender, sealed in zip(ROLLUPS, (ALICE, BOB), block.evm_blocks, strict=True):
         assert {key for key, _ in before[chain_id] ^ get_entries(harness, chain_id)} == {f"a/{sender.hex()}"}
-        cost = BASE_FEE * sealed.header.gas_used
+        cost = MIN_BASE_FEE * sealed.header.gas_used
         assert harness.get_account(chain_id, sender)[:2] == (len(sealed.transactions), ACCOUNT_BALANCE - cost)
         assert not any(included.is_success or included.logs for included in sealed.transactions)
     ran, skipped = block.evm_blocks[0].transactions
@@ -145,8 +145,8 @@ def test_A30_lifted_reordered_spliced_and_wrapped_legs_are_refused(harness: EvmH
         ({"chain_id": None, "type": 0}, Reason.WRONG_CHAIN),
         ({"gas": 20_999}, Reason.MALFORMED),
         ({"gas": 8_000_001}, Reason.OVERSIZE),
-        ({"max_fee_per_gas": BASE_FEE - 1}, Reason.UNDERPRICED),
-        ({"max_priority_fee_per_gas": BASE_FEE + 1}, Reason.MALFORMED),
+        ({"max_fee_per_gas": MIN_BASE_FEE - 1}, Reason.UNDERPRICED),
+        ({"max_priority_fee_per_gas": MIN_BASE_FEE + 1}, Reason.MALFORMED),
         ({"to": b"", "data": bytes(49_153), "gas": 10**6}, Reason.MALFORMED),
         ({"nonce": 1}, Reason.SEQUENCE_GAP),
         ({"value": ACCOUNT_BALANCE}, Reason.UNFUNDED),

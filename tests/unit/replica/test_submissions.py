@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.ordering.mempool.mempool import INITIAL_GOSSIP_LIMIT
 from sequencer.ordering.mempool.window import INITIAL_LIMIT
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.host.effects import (
     CheckItems,
@@ -111,7 +111,7 @@ def test_O8_stale_unfunded_and_duplicate_bundles_are_not_decoded_and_keep_their_
 
 def test_O8_unfunded_stale_or_rewrapped_ethereum_transaction_is_not_worth_gossiping() -> None:
     cluster = ReplicaCluster(make_evm_genesis(base=make_genesis()))
-    transfer = Transaction(chain_id=CHAIN_A, to=BOB, gas=21_000, max_fee_per_gas=BASE_FEE)
+    transfer = Transaction(chain_id=CHAIN_A, to=BOB, gas=21_000, max_fee_per_gas=MIN_BASE_FEE)
     funded, unfunded = (sign_transaction(transfer, key).raw for key in (KEYS[ALICE], bytes([1]) * 32))
     always_true = EvmCondition(CHAIN_A, EvmConditionKind.MIN_TIMESTAMP, bytes(32))
 

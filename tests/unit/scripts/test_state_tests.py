@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 
 import pytest
+from sequencer.vm.evm.pyevm.state import TransactionState
 
 from scripts.state_tests import Json, load_tests, main, run_test
-from sequencer.vm.evm.pyevm.state import TransactionState
 from tests.support.tools import SHARED, needs_shared
 
 pytestmark = needs_shared

@@ -15,6 +15,9 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 import pytest
+from sequencer.vm.evm.pyevm import computation
+from sequencer.vm.evm.pyevm.interpreter import execute_transaction
+from sequencer.vm.evm.pyevm.state import TransactionState
 
 from scripts.benchmarks.hostile_bytecode import measure
 from scripts.benchmarks.hostile_programs import (
@@ -33,15 +36,12 @@ from scripts.benchmarks.hostile_programs import (
     store_code,
 )
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import MAX_INITCODE_BYTES, Transaction
 from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.execution import GAS_PER_SLICE, Environment, Execution, Sliced, run_to_end
-from sequencer.vm.evm.pyevm import computation
-from sequencer.vm.evm.pyevm.interpreter import execute_transaction
-from sequencer.vm.evm.pyevm.state import TransactionState
 
 SENDER = b"\xaa" * 20
 ENVIRONMENT = Environment(chain_id=901, number=1, timestamp=1, gas_limit=MAX_ITEM_GAS)
@@ -60,7 +60,7 @@ def start(program: Program, gas: int, environment: Environment = ENVIRONMENT) ->
     for address, code in program.contracts.items():
         entries.update(layout.list_account_entries(address, 1_000, code))
     journal = Journal(build_tree(entries.items()))
-    transaction = Transaction(sender=SENDER, to=TARGET.to_bytes(20), gas=gas, max_fee_per_gas=BASE_FEE)
+    transaction = Transaction(sender=SENDER, to=TARGET.to_bytes(20), gas=gas, max_fee_per_gas=MIN_BASE_FEE)
     return execute_transaction(journal, environment, transaction, {}), journal
 
 
@@ -282,7 +282,7 @@ def test_A34_random_programs_end_with_a_result_and_create_no_ether(seeds: range)
         execution, _, journal = run(Program(generate_code(rng), (generate_code(rng),)), 300_000)
         keys = [key for key, _ in journal.base.update(journal.writes).get_entries() if key.startswith("a/")]
         total = sum(layout.read_account(journal, bytes.fromhex(key[2:])).balance for key in keys)
-        assert total <= 10**30 + 2_000 - execution.gas_used * BASE_FEE, seed
+        assert total <= 10**30 + 2_000 - execution.gas_used * MIN_BASE_FEE, seed
         assert 0 < execution.gas_used <= execution.gas_spent <= 300_000, seed
         errors.add(execution.error)
     assert {None, "out of gas", "invalid opcode", "execution reverted"} <= errors

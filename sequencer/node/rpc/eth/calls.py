@@ -20,7 +20,7 @@ from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import (
@@ -30,7 +30,6 @@ from sequencer.protocol.ethereum.transaction import (
     Transaction,
     check_transaction,
 )
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
 from sequencer.vm.evm.vm import EvmVM, make_evm_factory
@@ -43,6 +42,7 @@ CALL_STIPEND = 2_300
 ESTIMATE_TOLERANCE = 0.015
 """The search for a gas limit stops within this fraction of the lowest one, as in geth."""
 _T = TypeVar("_T")
+MAX_ITEM_GAS = 1 << 24  # TODO: use the genesis parameter, and a separate cap for calls.
 
 
 class ExecutionSlots:
@@ -84,7 +84,7 @@ def read_call(call: api.CallObject, state: layout.State, default_fee: int, path:
         sender=sender,
         nonce=layout.read_account(state, sender).nonce if call.nonce is None else call.nonce,
         max_priority_fee_per_gas=tip,
-        max_fee_per_gas=call.gas_price or call.max_fee_per_gas or (BASE_FEE + tip if tip else default_fee),
+        max_fee_per_gas=call.gas_price or call.max_fee_per_gas or (MIN_BASE_FEE + tip if tip else default_fee),
         gas=min(call.gas or MAX_ITEM_GAS, MAX_ITEM_GAS),
         to=call.to or b"",
         value=call.value or 0,
@@ -124,15 +124,17 @@ class _Call:
         self._environment = vm.get_environment(BlockContext(0, 0))._replace(
             number=head.number + is_in_next_block,
             timestamp=head.timestamp + is_in_next_block,
-            base_fee=BASE_FEE if self.transaction.max_fee_per_gas else 0,  # As in geth, a call without fees is free.
+            base_fee=MIN_BASE_FEE
+            if self.transaction.max_fee_per_gas
+            else 0,  # As in geth, a call without fees is free.
         )
 
     def _fit_to_balance(self, transaction: Transaction) -> Transaction:
         """Check the transaction, and lower its gas limit to what the sender can pay for."""
         check_call(transaction)
         fee, account = transaction.max_fee_per_gas, layout.read_account(self._vm.state, transaction.sender)
-        if 0 < fee < BASE_FEE:
-            raise make_error(f"max fee per gas less than block base fee: maxFeePerGas: {fee}, baseFee: {BASE_FEE}")
+        if 0 < fee < MIN_BASE_FEE:
+            raise make_error(f"max fee per gas less than block base fee: maxFeePerGas: {fee}, baseFee: {MIN_BASE_FEE}")
         if account.balance < (cost := transaction.intrinsic_gas * fee + transaction.value):
             funds = f"address 0x{transaction.sender.hex()} have {account.balance} want {cost}"
             raise make_error(f"insufficient funds for gas * price + value: {funds}")

@@ -19,7 +19,7 @@ from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.ethereum.block import BASE_FEE, COINBASE
+from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 
 _Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
@@ -39,7 +39,7 @@ class Endpoint:
             "eth_chainId": hex(rollup.chain_id),
             "eth_accounts": (),
             "eth_coinbase": COINBASE,
-            "eth_gasPrice": hex(BASE_FEE),
+            "eth_gasPrice": hex(MIN_BASE_FEE),
             "eth_maxPriorityFeePerGas": "0x0",  # Blocks are not ordered by fee.
             "eth_blobBaseFee": "0x1",
         }

@@ -11,7 +11,7 @@ from typing import TypeAlias, TypeVar
 from sequencer.api.ethereum import LogFields
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.protocol.ethereum import rlp
-from sequencer.protocol.ethereum.block import BASE_FEE, BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
+from sequencer.protocol.ethereum.block import BLOOM_BYTES, MIN_BASE_FEE, EvmBlock, Header, Log, compute_bloom
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, LEGACY, Transaction, decode_transaction
 
 MAX_INLINE_OBJECTS = 128
@@ -69,7 +69,7 @@ def format_transaction(transaction: Transaction) -> Json:
         "to": transaction.to or None,
         "nonce": hex(transaction.nonce),
         "gas": hex(transaction.gas),
-        "gasPrice": hex(transaction.get_gas_price(BASE_FEE)),
+        "gasPrice": hex(transaction.get_gas_price(MIN_BASE_FEE)),
         "value": hex(transaction.value),
         "input": transaction.data,
         "v": hex(transaction.v),
@@ -135,7 +135,7 @@ class BlockFormatter:
             "status": hex(included.is_success),
             "gasUsed": hex(included.gas_used),
             "cumulativeGasUsed": hex(self._cumulative_gas[index + 1]),
-            "effectiveGasPrice": hex(transaction.get_gas_price(BASE_FEE)),
+            "effectiveGasPrice": hex(transaction.get_gas_price(MIN_BASE_FEE)),
             "logs": list(self.format_logs(index, list(enumerate(included.logs)))),
             "logsBloom": compute_bloom(included.logs).to_bytes(BLOOM_BYTES),
         }

@@ -13,7 +13,7 @@ from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import BASE_FEE, EvmBlock
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock
 from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction
 
@@ -138,7 +138,7 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         ratios.insert(0, block.header.gas_used / block.header.gas_limit)
         if percentiles:
             rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
-    fees = [hex(BASE_FEE)] * (len(ratios) + 1)
+    fees = [hex(MIN_BASE_FEE)] * (len(ratios) + 1)
     history: Json = {"oldestBlock": hex(newest + 1 - len(ratios)), "baseFeePerGas": fees, "gasUsedRatio": ratios}
     return history | {"reward": rewards} if percentiles else history
 
@@ -146,7 +146,7 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
 def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
     """Return the priority fees at percentiles of the block's gas."""
     tips = sorted(
-        (formatter.decode(index).get_gas_price(BASE_FEE) - BASE_FEE, included.gas_used)
+        (formatter.decode(index).get_gas_price(MIN_BASE_FEE) - MIN_BASE_FEE, included.gas_used)
         for index, included in enumerate(formatter.block.transactions)
     ) or [(0, 0)]
     totals = list(accumulate(gas for _, gas in tips))

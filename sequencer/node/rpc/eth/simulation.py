@@ -24,18 +24,18 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.binding import add_marker, get_markers
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, make_evm_bundle
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Rejection, Status
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 
 TIME_ADVANCE_MS = 1_000
 """Some contracts use more gas once the timestamp has advanced, so the simulated block is a second after the last."""
+MAX_ITEM_GAS = 1 << 24  # TODO: use the genesis parameter, and a separate cap for calls.
 
 
 async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> api.SimulatedBundle:
@@ -101,7 +101,7 @@ def _read_leg(
         raise DecodeError(f"{path}.chainId", f"must be one of {', '.join(map(hex, rules.evm_rollups))}")
     if call.sender is None:
         raise DecodeError(f"{path}.from", "is missing")
-    leg = read_call(call, runner.vms[rules.evm_rollups[call.chain_id]].state, BASE_FEE, path)
+    leg = read_call(call, runner.vms[rules.evm_rollups[call.chain_id]].state, MIN_BASE_FEE, path)
     nonces = [each.nonce for each in earlier if (each.chain_id, each.sender) == (leg.chain_id, leg.sender)]
     if call.nonce is None and nonces:
         leg = structs.replace(leg, nonce=nonces[-1] + 1)

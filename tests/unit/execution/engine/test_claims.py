@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from sequencer.execution.engine.epoch_end import read_payable_epochs
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
@@ -34,7 +34,7 @@ def withdraw(gwei: int, payee: bytes = PAYEE) -> Operation:
 
 
 def call_withdrawals(nonce: int, wei: int, data: bytes = b"") -> bytes:
-    fields = {"chain_id": evm.CHAIN_A, "nonce": nonce, "gas": 100_000, "max_fee_per_gas": BASE_FEE, "value": wei}
+    fields = {"chain_id": evm.CHAIN_A, "nonce": nonce, "gas": 100_000, "max_fee_per_gas": MIN_BASE_FEE, "value": wei}
     return evm.encode_plain(Transaction(sender=evm.ALICE, to=WITHDRAWALS_ADDRESS, data=data, **fields))  # type: ignore[arg-type]
 
 
@@ -70,7 +70,7 @@ def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remaind
     claims = chain.close(*(call_withdrawals(nonce, *call) for nonce, call in enumerate(calls)))
     transactions = chain.blocks[-1].evm_blocks[0].transactions
     assert [each.is_success for each in transactions] == [True, True, True, False, False]
-    burned = -(-sum(each.gas_used for each in transactions) * BASE_FEE // WEI_PER_GWEI)
+    burned = -(-sum(each.gas_used for each in transactions) * MIN_BASE_FEE // WEI_PER_GWEI)
     assert list_payable(claims, evm.ALICE) == [(WITHDRAWAL, 7), (BALANCE, funds - 16 - burned)]
     assert list_payable(claims, PAYEE) == [(WITHDRAWAL, 9)]
     assert list_payable(claims, RECOVERY) == [(REMAINDER, burned)]
@@ -86,7 +86,12 @@ def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether(
         f"5f5f5f5f{predeploy}5af4" * 2,  # DELEGATECALL to the predeploy, which sees the same value twice
         f"5f5f5f5f34{predeploy}5af2" * 2,  # CALLCODE
     ]
-    fields = {"chain_id": evm.CHAIN_A, "gas": 200_000, "max_fee_per_gas": BASE_FEE + 3, "max_priority_fee_per_gas": 3}
+    fields = {
+        "chain_id": evm.CHAIN_A,
+        "gas": 200_000,
+        "max_fee_per_gas": MIN_BASE_FEE + 3,
+        "max_priority_fee_per_gas": 3,
+    }
     creations = (
         Transaction(sender=evm.ALICE, nonce=nonce, to=b"", value=2 * WEI_PER_GWEI, data=bytes.fromhex(code), **fields)  # type: ignore[arg-type]
         for nonce, code in enumerate(init_codes)

@@ -11,7 +11,7 @@ from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import DropReason
-from sequencer.protocol.ethereum.block import BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.parameters import MAX_ITEM_GAS
@@ -110,7 +110,7 @@ def test_O10_balance_must_cover_the_senders_earlier_transactions_on_the_same_cha
 def test_O10_replacing_one_leg_needs_higher_fees_and_drops_the_whole_bundle() -> None:
     node = Node()
     bundle = node.encode_bundle(node.make(nonce=1), node.make(CHAIN_B, BOB))
-    cheap, enough = (encode_plain(node.make(nonce=1, max_fee_per_gas=BASE_FEE * n // 100)) for n in (109, 110))
+    cheap, enough = (encode_plain(node.make(nonce=1, max_fee_per_gas=MIN_BASE_FEE * n // 100)) for n in (109, 110))
     assert [node.submit(item) for item in (bundle, cheap, enough)] == [None, Reason.UNDERPRICED, None]
     assert (node.get_drop_reason(bundle), node.get_pending_nonce(CHAIN_B, BOB)) == (DropReason.REPLACED, 0)
 
@@ -185,7 +185,7 @@ def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed:
     rng, node = random.Random(seed), Node(evm_gas_burst=random.Random(seed).choice([100_000, 8_000_000]))
 
     def make_item() -> bytes:
-        legs, fee = [], BASE_FEE * rng.randint(1, 4)
+        legs, fee = [], MIN_BASE_FEE * rng.randint(1, 4)
         accounts = [(chain_id, sender) for chain_id in ROLLUPS for sender in (ALICE, CAROL)]
         for chain_id, sender in rng.sample(accounts, rng.randint(1, 3)):
             first = node.get_account(chain_id, sender).nonce + rng.choice([0, 0, 0, 1, 1, 2, 3])
@@ -224,7 +224,7 @@ def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_
     node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
     reasons = [node.submit(encode_plain(node.make())) for _ in range(6)]
     assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2
-    assert node.submit(encode_plain(node.make(nonce=3, max_fee_per_gas=2 * BASE_FEE))) is None
+    assert node.submit(encode_plain(node.make(nonce=3, max_fee_per_gas=2 * MIN_BASE_FEE))) is None
     newcomers = [(chain_id, sender) for chain_id in ROLLUPS for sender in (BOB, CAROL, DAVE)]
     reasons = [node.submit(encode_plain(node.make(*account))) for account in newcomers]
     assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2

@@ -6,13 +6,13 @@ from typing import Any, cast
 
 import pytest
 import rlp as reference_rlp
+import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit after importing py-evm.
 from eth_abi.abi import encode as encode_abi
 from eth_hash.auto import keccak as reference_keccak
 from hypothesis import given
 from hypothesis import strategies as st
 from trie.hexary import HexaryTrie
 
-import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit after importing py-evm.
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.block import Header, Log, compute_bloom, encode_receipt

@@ -7,12 +7,12 @@ from random import Random
 from typing import Any
 
 import pytest
+import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit, which py_ecc raises.
 from eth_account import Account
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit, which py_ecc raises.
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.transaction import (
     ACCESS_LIST,

@@ -1,0 +1,81 @@
+//! Everything that suspends a running transaction.
+//!
+//! Python never runs on the coroutine's stack. The coroutine suspends instead, and `Run::step` does what it asks.
+
+use std::{cell::Cell, sync::mpsc, thread};
+
+use corosensei::Yielder;
+use revm::primitives::{Address, B256};
+
+pub enum Query {
+    Account(Address),
+    Code(B256),
+    Storage(Address, B256),
+    BlockHash(u64),
+}
+
+pub enum Suspension {
+    /// The coroutine resumes with the answer.
+    Read(Query),
+    /// The slice is used up.
+    Pause,
+    /// Another thread is working. The receiver disconnects when it has finished.
+    Wait(mpsc::Receiver<()>),
+    /// The trace exceeds its limit. The coroutine must not be resumed.
+    TraceTooLarge,
+}
+
+pub struct Host<'a> {
+    yielder: &'a Yielder<Vec<u8>, Suspension>,
+    gas_per_slice: u64,
+    /// The gas that the callers of the running frame have kept for themselves.
+    pub gas_of_callers: Cell<u64>,
+    /// The slice ends when all frames together have less gas than this.
+    slice_end: Cell<u64>,
+    trace_bytes_left: Cell<usize>,
+}
+
+impl<'a> Host<'a> {
+    pub fn new(yielder: &'a Yielder<Vec<u8>, Suspension>, gas: u64, gas_per_slice: u64, trace_bytes: usize) -> Self {
+        Self {
+            yielder,
+            gas_per_slice,
+            gas_of_callers: Cell::new(0),
+            slice_end: Cell::new(gas.saturating_sub(gas_per_slice)),
+            trace_bytes_left: Cell::new(trace_bytes),
+        }
+    }
+
+    pub fn read(&self, query: Query) -> Vec<u8> {
+        self.yielder.suspend(Suspension::Read(query))
+    }
+
+    /// Pause if the slice is used up, given the running frame's gas. Return the gas below which to call this again.
+    pub fn pause_if_due(&self, frame_gas: u64) -> u64 {
+        let gas = self.gas_of_callers.get().saturating_add(frame_gas);
+        if gas < self.slice_end.get() {
+            self.yielder.suspend(Suspension::Pause);
+            self.slice_end.set(gas.saturating_sub(self.gas_per_slice));
+        }
+        self.slice_end.get().saturating_sub(self.gas_of_callers.get())
+    }
+
+    /// Run a pure computation that cannot pause on its own thread, and suspend until it has finished.
+    pub fn run_on_thread<T: Send + 'static>(&self, compute: impl FnOnce() -> T + Send + 'static) -> T {
+        let (sender, receiver) = mpsc::channel();
+        let worker = thread::spawn(move || {
+            let _disconnects_when_done = sender;
+            compute()
+        });
+        self.yielder.suspend(Suspension::Wait(receiver));
+        worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Count bytes towards the size of the trace, and end the run if there are too many.
+    pub fn grow_trace(&self, bytes: usize) {
+        match self.trace_bytes_left.get().checked_sub(bytes) {
+            Some(left) => self.trace_bytes_left.set(left),
+            None => drop(self.yielder.suspend(Suspension::TraceTooLarge)),
+        }
+    }
+}

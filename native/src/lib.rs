@@ -1,0 +1,36 @@
+//! The Python module `_sequencer_evm`, which binds revm. `sequencer/vm/evm/engine.py` shows how to call it.
+//!
+//! The engine turns one transaction and a readable state into a result and a list of changes. It knows nothing about
+//! bundles, admission or how the state is stored. Each transaction runs on a coroutine, so that it can pause.
+
+mod execution;
+mod frames;
+mod host;
+mod messages;
+mod precompiles;
+mod run;
+mod state;
+mod tracing;
+
+#[pyo3::pymodule]
+mod _sequencer_evm {
+    use alloy_trie::root::ordered_trie_root_with_encoder;
+    use pyo3::{prelude::*, pybacked::PyBackedBytes, types::PyBytes};
+
+    #[pymodule_export]
+    use crate::run::Run;
+
+    /// Return the Keccak-256 hash of `data`.
+    #[pyfunction]
+    fn keccak<'py>(py: Python<'py>, data: &[u8]) -> Bound<'py, PyBytes> {
+        PyBytes::new(py, alloy_primitives::keccak256(data).as_slice())
+    }
+
+    /// Return the Merkle Patricia root of encoded transactions or receipts, which are keyed by their index.
+    #[pyfunction]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 cannot extract a slice of objects")]
+    fn compute_list_root(py: Python<'_>, values: Vec<PyBackedBytes>) -> Bound<'_, PyBytes> {
+        let root = ordered_trie_root_with_encoder(&values, |value, output| output.extend_from_slice(value));
+        PyBytes::new(py, root.as_slice())
+    }
+}

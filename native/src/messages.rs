@@ -1,0 +1,88 @@
+//! The request and the response of one transaction. They cross the boundary as `MessagePack` arrays.
+//!
+//! An integer that can exceed 64 bits travels as 32 big-endian bytes.
+
+use revm::primitives::{Address, B256, Bytes};
+use serde::{Deserialize, Serialize};
+
+#[derive(Deserialize)]
+pub struct Request {
+    /// revm's name of the fork, such as "Osaka".
+    pub fork: String,
+    pub block: Block,
+    pub transaction: Transaction,
+    /// The initial transient storage, as address, slot and value.
+    pub transient: Vec<(Address, B256, B256)>,
+    pub gas_per_slice: u64,
+    pub tracer: Option<TracerOptions>,
+}
+
+#[derive(Deserialize)]
+pub struct Block {
+    pub chain_id: u64,
+    pub number: u64,
+    pub timestamp: u64,
+    pub gas_limit: u64,
+    pub base_fee: u64,
+    pub coinbase: Address,
+    pub prev_randao: B256,
+}
+
+#[derive(Deserialize)]
+pub struct Transaction {
+    pub kind: u8,
+    pub sender: Address,
+    pub gas: u64,
+    pub max_fee: B256,
+    pub max_priority_fee: B256,
+    pub to: Option<Address>,
+    pub value: B256,
+    pub data: Bytes,
+    pub access_list: Vec<(Address, Vec<B256>)>,
+    pub authorizations: Vec<Authorization>,
+}
+
+/// An EIP-7702 authorization whose signer the caller has recovered.
+#[derive(Deserialize)]
+pub struct Authorization {
+    pub chain_id: B256,
+    pub address: Address,
+    pub nonce: u64,
+    /// `None` if the signature is invalid.
+    pub authority: Option<Address>,
+}
+
+#[derive(Deserialize)]
+pub struct TracerOptions {
+    /// Whether `json` is a list of Parity's trace types instead of geth's tracing options.
+    pub is_parity: bool,
+    pub json: String,
+    /// The run fails once the estimated size of the trace exceeds this.
+    pub max_bytes: usize,
+}
+
+#[derive(Serialize)]
+pub struct Response {
+    /// `None` for a success, "Revert", or the name of revm's `HaltReason`.
+    pub error: Option<String>,
+    pub output: Bytes,
+    /// The gas before refunds and before the calldata floor of EIP-7623.
+    pub gas_spent: u64,
+    pub gas_used: u64,
+    pub logs: Vec<(Address, Vec<B256>, Bytes)>,
+    /// Sorted by address.
+    pub changes: Vec<AccountChange>,
+    /// JSON, or empty if the request had no tracer.
+    pub trace: Bytes,
+}
+
+#[derive(Serialize)]
+pub struct AccountChange {
+    pub address: Address,
+    /// The new nonce, balance and code hash, if any of them changed. A deleted account becomes empty.
+    pub account: Option<(u64, B256, B256)>,
+    /// The code, if it is new.
+    pub code: Bytes,
+    /// The changed slots in ascending order, with values that have no leading zeros.
+    pub storage: Vec<(B256, Bytes)>,
+}

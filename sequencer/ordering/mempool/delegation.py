@@ -1,0 +1,41 @@
+"""geth's limits on the pending transactions of accounts that delegate to a contract (EIP-7702, O10).
+
+Anyone can call such an account, and its code can spend its balance or use its nonce. One cheap call could therefore
+invalidate many pending transactions, which would fill a lane without paying.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from sequencer.ordering.mempool.evm_index import EvmIndex
+from sequencer.ordering.mempool.queues import ChannelQueue
+from sequencer.ordering.mempool.tables import MempoolEntry
+from sequencer.protocol.items.evm_bundle import EvmBundle
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import ChannelKey
+
+
+def check_delegations(
+    entry: MempoolEntry,
+    queues: Mapping[ChannelKey, ChannelQueue],
+    all_queues: Mapping[ChannelKey, ChannelQueue],
+    index: EvmIndex,
+    is_delegated: Callable[[bytes], bool],
+) -> Rejection | None:
+    """Return a rejection unless every account that is or will be delegated keeps at most one pending item.
+
+    `queues` are those of the entry's senders, even if they are new, and `all_queues` those of the mempool.
+    """
+    if not isinstance(entry.signed, EvmBundle):
+        return None
+    for key, first in entry.channels.items():
+        if first > queues[key].next_sequence and (key in index.authorities or is_delegated(key[0])):
+            problem = "in-flight transaction limit reached for" if queues[key].slots else "gapped-nonce tx from"
+            remedy = f"wait until nonce {first - 1} has been executed"
+            return Rejection(Reason.SEQUENCE_GAP, "item.transactions", f"{problem} delegated accounts: {remedy}")
+    for key in entry.signed.authorities:
+        if key in all_queues and len(all_queues[key].slots) > 1:
+            detail = "authority already reserved: wait until its pending transactions have been executed"
+            return Rejection(Reason.SEQUENCE_GAP, "item.transactions[0].authorizationList", detail)
+    return None

@@ -1,0 +1,161 @@
+"""Run one Ethereum transaction on revm, which `native/` binds. `native/src/messages.rs` defines the same messages."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer.protocol.errors import InvariantViolation, LocalError
+from sequencer.protocol.ethereum import native
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.transaction import Fork, Transaction
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.evm.execution import (
+    GAS_PER_SLICE,
+    REVERTED,
+    Environment,
+    Execution,
+    Sliced,
+    Tracer,
+    TransientStorage,
+)
+
+RESPONSIVE_WAIT_SECONDS = 0.002
+_GETH_ERRORS = {
+    "Revert": REVERTED,
+    "OutOfGas": "out of gas",
+    "StackUnderflow": "stack underflow",
+    "StackOverflow": "stack limit reached 1024 (1023)",
+    "InvalidJump": "invalid jump destination",
+    "OpcodeNotFound": "invalid opcode",
+    "InvalidFEOpcode": "invalid opcode: INVALID",
+    "NotActivated": "invalid opcode",
+    "OutOfOffset": "return data out of bounds",
+    "CreateCollision": "contract address collision",
+    "CreateContractSizeLimit": "max code size exceeded",
+    "CreateContractStartingWithEF": "invalid code: must not begin with 0xef",
+    "CreateInitCodeSizeLimit": "max initcode size exceeded",
+    "PrecompileError": "precompile failed",
+    "PrecompileErrorWithContext": "precompile failed",
+}
+"""geth's messages for the ways in which revm ends a transaction."""
+
+
+class _AccountChange(msgspec.Struct, array_like=True, gc=False):
+    address: bytes
+    account: tuple[int, bytes, bytes] | None
+    code: bytes
+    storage: list[tuple[bytes, bytes]]
+
+
+class _Response(msgspec.Struct, array_like=True, gc=False):
+    error: str | None
+    output: bytes
+    gas_spent: int
+    gas_used: int
+    logs: tuple[Log, ...]
+    changes: list[_AccountChange]
+    trace: bytes
+
+
+_encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Response).decode
+
+
+class _StateReader:
+    """Answers the engine's reads. Empty bytes stand for something that does not exist."""
+
+    def __init__(self, state: layout.State) -> None:
+        self._state = state
+
+    def read_account(self, address: bytes) -> bytes:
+        """Return the nonce in 8 bytes, the balance in 32 bytes and the code hash."""
+        return layout.read_bytes(self._state, layout.make_account_key(address))
+
+    def read_code(self, code_hash: bytes) -> bytes:
+        return layout.read_code(self._state, code_hash)
+
+    def read_storage(self, address: bytes, slot: bytes) -> bytes:
+        return layout.read_bytes(self._state, layout.make_storage_key(address, int.from_bytes(slot)))
+
+    def read_block_hash(self, number: int) -> bytes:
+        return layout.read_bytes(self._state, layout.make_block_hash_key(number))
+
+
+class Engine(NamedTuple):
+    """The EVM and its settings, none of which but the fork affects a result."""
+
+    fork: Fork = Fork.OSAKA
+    wait_seconds: float | None = None
+    """How long a slice waits for an expensive precompile or trace, which another thread computes.
+
+    None waits until it has finished, which makes the number of slices deterministic.
+    """
+
+    def execute(
+        self,
+        journal: Journal,
+        environment: Environment,
+        transaction: Transaction,
+        transient: TransientStorage,
+        tracer: Tracer | None = None,
+    ) -> Sliced[Execution]:
+        """Apply a transaction, including its nonce and fees, to the journal, which must not change meanwhile.
+
+        `transient` is the initial content of the transient storage. All slices must run in one thread. The journal
+        is written only in the last slice, so the caller may close the generator before that.
+
+        Raises:
+            InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31).
+            LocalError: The tracer's options are invalid, or the trace exceeds its limit.
+        """
+        slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
+        request = self.fork, environment, _list_fields(transaction), slots, GAS_PER_SLICE, tracer
+        run, reader = native.extension.Run(_encode(request)), _StateReader(journal)
+        try:
+            while (encoded := run.step(reader, self.wait_seconds)) is None:
+                yield
+        except OverflowError:
+            remedy = "use the callTracer, or set disableStack and disableStorage and leave enableMemory off"
+            raise LocalError(f"the trace is too large; {remedy}", check="trace.size") from None
+        except ValueError as error:
+            if tracer is not None:
+                raise LocalError(f"cannot trace with these options: {error}", check="trace.options") from None
+            raise InvariantViolation(f"the EVM refused transaction 0x{transaction.hash.hex()}: {error}") from None
+        finally:
+            del run  # A traceback could otherwise keep it alive until another thread collects it.
+        response = _decode(encoded)
+        for change in response.changes:
+            _apply_change(journal, change)
+        failure = response.error and _GETH_ERRORS.get(response.error.partition("(")[0], "exceptional halt")
+        gas_spent = max(response.gas_spent, response.gas_used)  # The calldata floor can exceed what the code spent.
+        return Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
+
+
+def _list_fields(transaction: Transaction) -> tuple[object, ...]:
+    return (
+        transaction.type,
+        transaction.sender,
+        transaction.gas,
+        transaction.max_fee_per_gas.to_bytes(32),
+        transaction.max_priority_fee_per_gas.to_bytes(32),
+        transaction.to or None,
+        transaction.value.to_bytes(32),
+        transaction.data,
+        transaction.access_list,
+        [(each.chain_id.to_bytes(32), each.address, each.nonce, each.authority) for each in transaction.authorizations],
+    )
+
+
+def _apply_change(journal: Journal, change: _AccountChange) -> None:
+    if change.account is not None:
+        nonce, balance, code_hash = change.account
+        account = layout.Account(nonce, int.from_bytes(balance), code_hash)
+        journal.set(layout.make_account_key(change.address), account.to_bytes())
+    if change.code:
+        for key, chunk in layout.list_code_entries(keccak(change.code), change.code):
+            journal.set(key, chunk)
+    for slot, value in change.storage:
+        journal.set(layout.make_storage_key(change.address, int.from_bytes(slot)), value)
