@@ -11,7 +11,7 @@ use revm::interpreter::interpreter_types::Jumps;
 use revm::interpreter::{CallInputs, CallOutcome, CreateInputs, CreateOutcome, Interpreter};
 use revm::primitives::{HashSet, Log};
 use revm::{DatabaseRef, Inspector};
-use revm_inspectors::tracing::{DebugInspector, TracingInspector, TracingInspectorConfig};
+use revm_inspectors::tracing::{DebugInspector, StackSnapshotType, TracingInspector, TracingInspectorConfig};
 
 use crate::host::Host;
 use crate::messages::TracerOptions;
@@ -94,7 +94,7 @@ impl<C> Inspector<C> for Meter<'_> {
             return;
         }
         let mut bytes = STEP_BYTES;
-        if !self.config.record_stack_snapshots.is_none() {
+        if self.config.record_stack_snapshots != StackSnapshotType::None {
             bytes += STACK_WORD_BYTES * interpreter.stack.len();
         }
         if self.config.record_memory_snapshots {

@@ -1,4 +1,4 @@
-"""The base fee of an EVM rollup, which follows the demand for its gas (A41).
+"""The base fee of an EVM rollup, which follows the demand for its gas (A42).
 
 This is the rule of EIP-1559 in the exponential form of EIP-4844, with a target per second instead of per block,
 because blocks come at irregular intervals. The *excess* is the gas used above that target. Each header holds it in its
