@@ -15,6 +15,7 @@ from sequencer.api.encoding import Hex, Hex32, StrictStruct, documented_as, make
 from sequencer.api.results import BundleStatus
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
 from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
@@ -23,6 +24,8 @@ WORD_MAX = 2**256 - 1
 MAX_TOPICS = 4
 MAX_ALTERNATIVES = 1_000
 """The number of addresses in a log filter, and of topics at each position."""
+MAX_CALL_AUTHORIZATIONS = 256
+"""Bounds the time to recover the signers of a call object's authorizations, which takes one step."""
 BLOCK_TAGS = ("earliest", "latest", "safe", "finalized", "pending")
 _QUANTITY = re.compile(r"0x[0-9a-fA-F]{1,64}")
 
@@ -106,6 +109,29 @@ class AccessListEntry(Struct, frozen=True, rename="camel"):
     storage_keys: tuple[Hash, ...] = ()
 
 
+class AuthorizationEntry(Struct, frozen=True, rename="camel"):
+    """An EIP-7702 authorization. One without a valid signature costs gas and has no effect."""
+
+    chain_id: Quantity
+    address: Address
+    nonce: Quantity64
+    y_parity: Quantity64 | None = None
+    r: Quantity | None = None
+    s: Quantity | None = None
+
+    def recover(self) -> Authorization:
+        """Return the authorization with its signer."""
+        signature = self.y_parity or 0, self.r or 0, self.s or 0
+        return Authorization(self.chain_id, self.address, self.nonce, *signature).recover()
+
+
+def format_authorization(authorization: Authorization) -> dict[str, object]:
+    """Return the JSON form of an authorization, which `AuthorizationEntry` reads."""
+    chain_id, address, nonce, y_parity, r, s, _ = authorization
+    numbers = {"chainId": chain_id, "nonce": nonce, "yParity": y_parity, "r": r, "s": s}
+    return {"address": address} | {name: hex(number) for name, number in numbers.items()}
+
+
 class CallObject(Struct, frozen=True, rename="camel"):
     """An unsigned transaction. As in geth, unknown fields are ignored, because tools send many of their own."""
 
@@ -123,7 +149,9 @@ class CallObject(Struct, frozen=True, rename="camel"):
     chain_id: Quantity64 | None = None
     access_list: tuple[AccessListEntry, ...] | None = None
     blob_versioned_hashes: list[Any] | None = None
-    authorization_list: list[Any] | None = None
+    authorization_list: Annotated[tuple[AuthorizationEntry, ...], Meta(max_length=MAX_CALL_AUTHORIZATIONS)] | None = (
+        None
+    )
 
 
 class AccountOverride(StrictStruct, frozen=True, rename="camel"):
@@ -133,6 +161,10 @@ class AccountOverride(StrictStruct, frozen=True, rename="camel"):
     nonce: Quantity64 | None = None
     code: Code | None = None
     state_diff: dict[str, Quantity] | None = None
+
+
+Overrides: TypeAlias = dict[str, AccountOverride]
+"""Changes to accounts by their addresses."""
 
 
 class LogCriteria(Struct, frozen=True, rename="camel"):
@@ -230,7 +262,7 @@ class CallParams(StrictStruct, frozen=True):
 
     transaction: CallObject
     block: BlockId | None = None
-    overrides: dict[str, AccountOverride] | None = None
+    overrides: Overrides | None = None
 
 
 class FeeHistoryParams(StrictStruct, frozen=True):

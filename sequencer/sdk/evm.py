@@ -27,15 +27,23 @@ from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
-from sequencer.api.ethereum import Data, Quantity, read_data, read_quantity
+from sequencer.api.ethereum import Data, Quantity, format_authorization, read_data, read_quantity
 from sequencer.api.results import DROPPED_STATUSES, AccountResponse
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
+from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.state import Account as EvmAccount
-from sequencer.protocol.ethereum.state import make_account_key, read_account
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, get_address, sign_transaction
+from sequencer.protocol.ethereum.transaction import (
+    ADDRESS_BYTES,
+    DYNAMIC_FEE,
+    SET_CODE,
+    Transaction,
+    get_address,
+    sign_transaction,
+)
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
 from sequencer.protocol.items.evm_bundle import (
@@ -71,6 +79,10 @@ DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1
 """The encrypted bundle's window limits a plaintext. One that expired earlier would be revealed without running."""
 GATEWAY_POLL_SECONDS = 0.2
+FEE_HEADROOM = 2
+"""The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A41)."""
+ENCRYPTED_FEE_HEADROOM = 16
+"""The same for a plaintext, which would be revealed without running if the base fee exceeded its maximum fee."""
 
 Conditions: TypeAlias = Sequence[Mapping[str, Any]]
 """ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
@@ -93,9 +105,12 @@ class Call:
     value: int = 0
     gas: int | None = None
     nonce: int | None = None
-    max_fee_per_gas: int = MIN_BASE_FEE
+    max_fee_per_gas: int | None = None
+    """The sender pays only the base fee and the tip, but must be able to afford this."""
     max_priority_fee_per_gas: int = 0
-    """A tip buys no priority. It is only needed to replace a pending transaction."""
+    """A tip buys priority in the mempool while the rollup is congested."""
+    authorizations: tuple[Authorization, ...] = ()
+    """Signed EIP-7702 authorizations. A leg of a bundle cannot have any."""
 
     @property
     def sender(self) -> bytes:
@@ -284,6 +299,10 @@ class EvmClient(AsyncResource):
     async def get_nonce(self, rollup: str | int, address: bytes) -> int:
         """Return the nonce that follows an account's pending transactions."""
         return read_quantity(await self.request(rollup, "eth_getTransactionCount", address, "pending"), "$")
+
+    async def suggest_max_fee(self, rollup: str | int) -> int:
+        """Return a maximum fee per gas, without a tip, that still suffices after the base fee has risen."""
+        return FEE_HEADROOM * read_quantity(await self.request(rollup, "eth_gasPrice"), "$")
 
     async def call(self, call: Call) -> bytes:
         """Run a call on the latest state without sending it, and return its output."""
@@ -499,7 +518,8 @@ class EvmClient(AsyncResource):
         # No node counts encrypted transactions in a pending nonce, so the next send must wait for this one.
         async with self._nonce_lock:
             senders = await self._prove_senders(calls, seconds)
-            transactions = await self._complete(calls, limits, {key: each.nonce for key, each in senders.items()})
+            priced = await self._price_encrypted(calls)
+            transactions = await self._complete(priced, limits, {key: each.nonce for key, each in senders.items()})
             receipt = await self.client.transact_with(sign, payer.address, seconds=seconds)
             ((item, encrypted),) = sent
             return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
@@ -516,6 +536,25 @@ class EvmClient(AsyncResource):
                 raise LocalError(f"calls[{index}].gas: set a limit, because an estimate would reveal the call")
             limits.append(call.gas + MARKER_GAS)
         return limits
+
+    async def _price_encrypted(self, calls: Sequence[Call]) -> list[Call]:
+        """Return the calls with maximum fees, or raise `LocalError` if a given one is already too low.
+
+        The base fees are proven, so that a node cannot understate them. Asking for all hides which rollups are used.
+        """
+        base_fees, priced = {}, []
+        for rollup in self.rollups:
+            proof = await self.client.get_state_proof("state", rollup=rollup.name, key=HEAD_KEY)
+            head = read_head({HEAD_KEY: proof.value})
+            base_fees[rollup.id] = compute_next_base_fee(head, self.client.genesis.parameters)
+        for index, call in enumerate(calls):
+            fee, base_fee = call.max_fee_per_gas, base_fees[self.get_rollup(call.rollup).id]
+            if fee is None:
+                fee = ENCRYPTED_FEE_HEADROOM * base_fee + call.max_priority_fee_per_gas
+            elif fee < base_fee:
+                raise LocalError(f"calls[{index}].max_fee_per_gas: the base fee is {base_fee} wei; raise or omit it")
+            priced.append(replace(call, max_fee_per_gas=fee))
+        return priced
 
     async def _prove_senders(self, calls: Sequence[Call], seconds: float) -> dict[_Sender, EvmAccount]:
         """Return the account of each sender whose first call has no nonce, after its pending transactions have run.
@@ -586,31 +625,39 @@ class EvmClient(AsyncResource):
     def _make_call_object(self, call: Call) -> Mapping[str, object]:
         numbers = {"chainId": self.get_rollup(call.rollup).chain_id, "value": call.value, "gas": call.gas}
         quantities = {name: hex(number) for name, number in numbers.items() if number is not None}
-        return {"from": call.sender, "input": call.data, **quantities} | ({"to": call.to} if call.to else {})
+        fields: dict[str, object] = {"from": call.sender, "input": call.data, **quantities}
+        if call.authorizations:
+            fields["authorizationList"] = list(map(format_authorization, call.authorizations))
+        return fields | ({"to": call.to} if call.to else {})
 
     async def _complete(
         self, calls: Sequence[Call], limits: Sequence[int], nonces: Mapping[_Sender, int] | None = None
     ) -> list[Transaction]:
         """Return unsigned transactions with consecutive nonces per sender, starting from `nonces` or the node's."""
         transactions: list[Transaction] = []
-        following = dict(nonces or {})
+        following, suggested = dict(nonces or {}), dict[int, int]()
         for call, gas in zip(calls, limits, strict=True):
             chain_id, sender = self._get_sender(call)
             nonce = following.get((chain_id, sender)) if call.nonce is None else call.nonce
             if nonce is None:
                 nonce = await self.get_nonce(chain_id, sender)
             following[chain_id, sender] = nonce + 1
+            if (fee := call.max_fee_per_gas) is None:
+                suggested[chain_id] = suggested.get(chain_id) or await self.suggest_max_fee(chain_id)
+                fee = suggested[chain_id] + call.max_priority_fee_per_gas
             transactions.append(
                 Transaction(
+                    type=SET_CODE if call.authorizations else DYNAMIC_FEE,
                     chain_id=chain_id,
                     sender=sender,
                     nonce=nonce,
                     max_priority_fee_per_gas=call.max_priority_fee_per_gas,
-                    max_fee_per_gas=call.max_fee_per_gas,
+                    max_fee_per_gas=fee,
                     gas=gas,
                     to=call.to,
                     value=call.value,
                     data=call.data,
+                    authorizations=call.authorizations,
                 )
             )
         return transactions

@@ -67,7 +67,8 @@ async def send_from_shared_key(client: EvmClient, call: Call) -> None:
     backoff = Backoff()
     for _ in range(MAX_ATTEMPTS):
         # Equal requests would otherwise be one transaction. The difference is too small to replace another (O10).
-        fee = call.max_fee_per_gas + random.randrange(call.max_fee_per_gas // 20)
+        fee = call.max_fee_per_gas or await client.suggest_max_fee(call.rollup)
+        fee += random.randrange(fee // 20)
         try:
             await client.transact(replace(call, max_fee_per_gas=fee))
             return

@@ -67,12 +67,13 @@ class NodeCluster:
         rollups: str = "alpha,beta",
         behaviours: Mapping[str, str] | None = None,
         epoch_ms: int | None = None,
+        parameters: Mapping[str, Any] | None = None,
     ) -> None:
         """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour."""
         network = generate_network(DevnetConfig(len(names), rollups, 7))
-        parameters = replace(network.genesis.parameters, idle_ms=60, pace_ms=10)
-        parameters = replace(parameters, epoch_ms=epoch_ms or parameters.epoch_ms)
-        network = replace(network, genesis=replace(network.genesis, parameters=parameters))
+        changed = replace(network.genesis.parameters, idle_ms=60, pace_ms=10, **parameters or {})
+        changed = replace(changed, epoch_ms=epoch_ms or changed.epoch_ms)
+        network = replace(network, genesis=replace(network.genesis, parameters=changed))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
         configs = [

@@ -69,6 +69,8 @@ class RpcLimits:
     """The number of calls in a JSON-RPC batch (error -32600)."""
     max_response_bytes: int = 2 << 20
     """A soft limit of about 20 ms of work. Lists are truncated, and further calls of a batch get error -32005."""
+    max_call_gas: int = 50_000_000
+    """The gas of an `eth_call` or a traced call, as in geth. A higher limit in the call is lowered to this."""
 
     def __post_init__(self) -> None:
         for name, value in asdict(self).items():

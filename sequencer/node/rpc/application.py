@@ -71,7 +71,7 @@ class RpcApplication:
         self._feed = BlockFeed(backend)
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
-        endpoints = {} if evm is None else make_endpoints(backend, evm)
+        endpoints = {} if evm is None else make_endpoints(backend, evm, limits)
         handlers = dict(HANDLERS)
         if first := next(iter(endpoints.values()), None):
             handlers |= first.network_handlers

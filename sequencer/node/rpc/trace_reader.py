@@ -16,7 +16,10 @@ from sequencer.node.store.block_reader import BlockReader, TransactionRow
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, InvalidTransactionError, decode_transaction
+from sequencer.protocol.ethereum.transaction import (
+    InvalidTransactionError,
+    parse_transaction,
+)
 from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
@@ -113,7 +116,7 @@ def _read_marker(item: bytes) -> Digest | None:
     if PLAINTEXT_MARKER_ADDRESS not in item:
         return None
     try:
-        transaction = decode_transaction(decode(item, EvmItem, "item").transactions[0], sender=bytes(ADDRESS_BYTES))
+        transaction = parse_transaction(decode(item, EvmItem, "item").transactions[0])
     except (DecodeError, InvalidTransactionError):
         return None
     entries = (keys for address, keys in transaction.access_list if address == PLAINTEXT_MARKER_ADDRESS)

@@ -103,14 +103,20 @@ def decode_transaction(raw: bytes, sender: bytes | None = None, fork: Fork = For
     Raises:
         InvalidTransactionError: The transaction is malformed or invalid on every chain.
     """
+    transaction = parse_transaction(raw, fork)
+    sender = sender or _recover_sender(transaction)
+    authorizations = tuple([each.recover() for each in transaction.authorizations])
+    return structs.replace(transaction, sender=sender, authorizations=authorizations)
+
+
+def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
+    """Like `decode_transaction`, but recover neither the sender nor the signers of authorizations."""
     try:
         transaction = _parse(raw, fork)
     except rlp.RlpError as error:
         raise InvalidTransactionError(f"rlp: {error}") from None
     check_transaction(transaction, fork)
-    sender = sender or _recover_sender(transaction)
-    authorizations = tuple([each.recover() for each in transaction.authorizations])
-    return structs.replace(transaction, sender=sender, authorizations=authorizations)
+    return transaction
 
 
 def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None:

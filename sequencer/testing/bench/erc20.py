@@ -8,12 +8,12 @@ from dataclasses import replace
 
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import list_account_entries, make_storage_key
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, encode_evm_item
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+from sequencer.testing.load.payments import MAX_FEE_PER_GAS
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 MAX_ACCOUNTS = 50_000
@@ -65,7 +65,7 @@ class TokenTraffic:
         unsigned = Transaction(
             chain_id=self._rollup.chain_id,
             nonce=nonce,
-            max_fee_per_gas=MIN_BASE_FEE,
+            max_fee_per_gas=MAX_FEE_PER_GAS,
             gas=TRANSFER_GAS,
             to=TOKEN_ADDRESS,
             data=_TRANSFER_SELECTOR + recipient.rjust(32, b"\0") + (1).to_bytes(32),

@@ -17,6 +17,8 @@ from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 NO_EXPIRY = 2**40
 EVM_GAS = 60_000
+MAX_FEE_PER_GAS = 1_000 * MIN_BASE_FEE
+"""Load is signed without asking a node. The base fee reaches this after about two minutes of full blocks (A41)."""
 SENDERS = range(1, FAUCET_INDEX)
 """The indices of the mnemonic's accounts that pay. Account 0 is left to the user."""
 
@@ -45,7 +47,7 @@ def sign_payments(
                 chain_id=rollup.chain_id,
                 sender=get_address(key),
                 nonce=nonces[key, rollup.chain_id] + sum(leg.chain_id == rollup.chain_id for leg in legs),
-                max_fee_per_gas=MIN_BASE_FEE,
+                max_fee_per_gas=MAX_FEE_PER_GAS,
                 gas=EVM_GAS,
                 to=to,
                 value=wei,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Log
+from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
 
 GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes about 7 ms at worst."""
@@ -27,6 +27,12 @@ class Environment(NamedTuple):
     base_fee: int = MIN_BASE_FEE
     coinbase: bytes = COINBASE
     prev_randao: bytes = bytes(32)
+
+    @staticmethod
+    def from_header(chain_id: int, header: Header) -> Environment:
+        """Return the environment in which the transactions of a sealed block ran."""
+        fields = header.number, header.timestamp, header.gas_limit, header.base_fee_per_gas, header.coinbase
+        return Environment(chain_id, *fields, header.prev_randao)
 
 
 class Tracer(NamedTuple):

@@ -13,12 +13,16 @@ import yaml
 from jsonschema import Draft201909Validator
 
 from sequencer.api.encoding import to_json
+from sequencer.api.ethereum import format_authorization
 from sequencer.node.rpc.eth import filters, logs
 from sequencer.node.rpc.eth.chain import Chain
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.transaction import SET_CODE
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
-from tests.support.core.evm import ALICE, BOB, CHAIN_B, FOREVER, sign
+from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, FOREVER, KEYS, sign
 from tests.support.repository import ROOT
 from tests.support.tools import SHARED, needs_shared
 
@@ -39,9 +43,11 @@ async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> Non
     watched = [await check("eth_newFilter", {"fromBlock": "0x0"})]
     watched += [await check("eth_newBlockFilter"), await check("eth_newPendingTransactionFilter")]
     logger = await node.deploy(LOGGER)
-    for kind in (0, 1, 2):
+    for kind in (0, 1, 2, 4):
         access_list = ((BOB, (ONE,)),) if kind else ()
         fields: dict[str, Any] = {"type": kind, "max_priority_fee_per_gas": MIN_BASE_FEE, "access_list": access_list}
+        if kind == SET_CODE:
+            fields["authorizations"] = (Authorization(CHAIN_A, logger, 0).sign(KEYS[CAROL]),)
         digest = await check("eth_sendRawTransaction", sign(node.wallet.make(to=logger, data=ONE, **fields)).raw)
         await node.poll("eth_getTransactionReceipt", digest)
         receipt = await check("eth_getTransactionReceipt", digest)
@@ -85,7 +91,7 @@ async def test_every_specified_method_exists(node: EthNode) -> None:
 async def test_odd_parameters_cause_no_internal_error(node: EthNode) -> None:
     most, account = hex(2**256 - 1), "0x" + ALICE.hex()
     values = (None, True, -1, 0, 1.5, "", "0x", "é", most, hex(2**64 - 1), account, [[None]], {account: {"code": 1}})
-    fields = "from to gas gasPrice maxPriorityFeePerGas value input nonce accessList chainId"
+    fields = "from to gas gasPrice maxPriorityFeePerGas value input nonce accessList authorizationList chainId"
     calls = [{"from": ALICE, "chainId": 901, name: value} for name in fields.split() for value in values]
     cases: list[tuple[object, ...]] = [(method, value) for method in list_specified_methods() for value in values]
     cases += [("eth_estimateGas", call) for call in calls] + [("seq_simulateRawBundle", {"txs": [c, c]}) for c in calls]
@@ -118,7 +124,9 @@ async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: 
         "nonce too low": make(nonce=0, value=1),
         "insufficient funds": make(value=2**200),
         "intrinsic gas too low": make(gas=20_999),
-        "exceeds block gas limit": make(gas=8_000_001),
+        "insufficient gas for floor data gas cost": make(gas=21_399, data=b"\xff" * 10),
+        "transaction gas limit too high": make(gas=2**24 + 1),
+        "EIP-7702 transaction with empty auth list": make(type=SET_CODE),
         "max fee per gas less than block base fee": make(max_fee_per_gas=1),
         "max priority fee per gas higher": make(max_priority_fee_per_gas=2 * MIN_BASE_FEE),
         "invalid chain id": make(chain_id=CHAIN_B),
@@ -178,12 +186,64 @@ async def test_call_reports_reverts_and_applies_overrides(node: EthNode) -> None
     assert (await node.fail("eth_call", {"to": BOB, "input": "0x01", "data": "0x02"}))[0] == -32602
 
 
-async def test_endless_call_lets_the_chain_advance(node: EthNode) -> None:
+async def test_call_has_its_own_gas_cap_and_an_estimate_has_that_of_a_transaction(node: EthNode) -> None:
+    remaining, hungry = bytes.fromhex("5a5f5260205ff3"), bytes.fromhex("6240000051")  # The latter needs 34 million gas.
+    call = {"to": BOB, "gas": hex(2**60)}
+    assert int(await node.call("eth_call", call, None, {"0x" + BOB.hex(): {"code": remaining}}), 16) == 49_978_998
+
+    overrides = {"0x" + BOB.hex(): {"code": hungry}}
+    assert await node.call("eth_call", call, None, overrides) == "0x"
+    assert (await node.fail("eth_estimateGas", call, None, overrides))[1] == f"gas required exceeds allowance ({2**24})"
+
+
+async def test_estimates_cover_the_calldata_floor(node: EthNode) -> None:
+    call = {"chainId": CHAIN_A, "from": ALICE, "to": BOB, "input": b"\xff" * 1_000}
+    assert await node.call("eth_estimateGas", call) == hex(61_000)
+    (leg,) = (await node.call("seq_simulateRawBundle", {"txs": [call]}))["legs"]
+    assert leg["gasEstimate"] == hex(61_000)
+
+
+async def test_authorization_applies_in_an_estimate_and_is_listed_in_its_transaction(node: EthNode) -> None:
+    logger = await node.deploy(LOGGER)
+    authorization = Authorization(CHAIN_A, logger, 0).sign(KEYS[CAROL])
+    listed = to_json([format_authorization(authorization)])
+    call = {"from": ALICE, "to": CAROL, "input": ONE, "authorizationList": listed}
+    gas = int(await node.call("eth_estimateGas", call), 16)
+
+    fields: dict[str, Any] = {"type": SET_CODE, "authorizations": (authorization,)}
+    receipt = await node.transact(node.wallet.make(to=CAROL, data=ONE, gas=gas, **fields))
+
+    assert (receipt["type"], receipt["status"], len(receipt["logs"])) == ("0x4", "0x1", 1)
+    assert (await node.call("eth_getTransactionByHash", receipt["transactionHash"]))["authorizationList"] == listed
+    _, message = await node.fail("eth_sendRawTransaction", sign(node.wallet.make(sender=CAROL, nonce=2)).raw)
+    assert message.startswith("gapped-nonce tx from delegated accounts")
+
+
+async def test_header_fields_hash_to_the_block_hash_and_a_call_sees_its_randomness(node: EthNode) -> None:
+    block = await node.call("eth_getBlockByNumber", "0x1", False)
+    names = (
+        "parentHash sha3Uncles miner stateRoot transactionsRoot receiptsRoot logsBloom difficulty number gasLimit "
+        "gasUsed timestamp extraData mixHash nonce baseFeePerGas withdrawalsRoot blobGasUsed excessBlobGas "
+        "parentBeaconBlockRoot requestsHash"
+    )
+    fields = zip((block[name] for name in names.split()), Header(), strict=True)
+    header = Header._make(int(text, 16) if isinstance(kind, int) else bytes.fromhex(text[2:]) for text, kind in fields)
+    assert "0x" + header.hash.hex() == block["hash"]
+
+    overrides = {"0x" + BOB.hex(): {"code": bytes.fromhex("445f5260205ff3")}}
+    seen = await node.call("eth_call", {"to": BOB}, "0x1", overrides)
+    assert seen == block["mixHash"] == "0x" + keccak(header.parent_hash).hex()
+
+
+async def test_endless_calls_let_the_chain_advance(node: EthNode) -> None:
+    async def call_repeatedly() -> None:
+        while True:
+            await node.ask("eth_call", {"to": BOB}, "latest", {"0x" + BOB.hex(): {"code": LOOP}})
+
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(node.ask, "eth_call", {"to": BOB}, "latest", {"0x" + BOB.hex(): {"code": LOOP}})
+        nursery.start_soon(call_repeatedly)
         for _ in range(2):
             assert (await node.transact(node.wallet.make()))["status"] == "0x1"
-        assert nursery.child_tasks
         nursery.cancel_scope.cancel()
 
 

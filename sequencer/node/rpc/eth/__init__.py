@@ -2,10 +2,12 @@
 
 endpoint      the method table of one rollup
 websocket     calls and subscriptions on a WebSocket
-queries       accounts, blocks, transactions, receipts and fees
+queries       accounts, blocks, transactions and receipts
+fees          suggested and past fees
 submission    sends transactions and bundles, and reports on bundles
 calls         runs unsigned transactions and estimates their gas
 simulation    runs bundles without submitting them
+scheduling    runs the EVM in slices, within a client's CPU budget
 logs          searches for logs
 filters       polled filters, and the cursors that subscriptions share with them
 objects       the JSON form of blocks, transactions, receipts and logs

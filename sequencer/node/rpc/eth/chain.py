@@ -10,13 +10,15 @@ from functools import cached_property
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
+from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.vm.evm.vm import seal_genesis
+from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
+from sequencer.vm.evm.vm import EvmVM, seal_genesis
 
 
 def make_error(message: str) -> RpcError:
@@ -31,10 +33,11 @@ def _accept_all(bloom: int) -> bool:
 class Chain:
     """Resolves the block numbers, tags and hashes of one rollup. A block that the node lacks raises error 4444."""
 
-    def __init__(self, backend: EvmBackend, genesis: Genesis, rollup: Rollup) -> None:
+    def __init__(self, backend: EvmBackend, genesis: Genesis, rollup: Rollup, limits: RpcLimits) -> None:
         self.backend = backend
         self.genesis = genesis
         self.rollup = rollup
+        self.limits = limits
 
     @property
     def head(self) -> Header:
@@ -43,6 +46,10 @@ class Chain:
     @cached_property
     def _genesis_state(self) -> StateTree:
         return seal_genesis(build_tree(self.rollup.state), self.rollup, self.genesis)
+
+    def make_vm(self, state: StateTree) -> EvmVM:
+        """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
+        return EvmVM(self.rollup, self.genesis.parameters, Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS), state)
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""

@@ -12,14 +12,15 @@ from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, Method, NoParams
 from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
-from sequencer.node.rpc.eth import calls, logs, queries, simulation, submission
+from sequencer.node.rpc.eth import calls, fees, logs, queries, simulation, submission
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.filters import FilterTable
-from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.hashing import keccak
 
 _Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
@@ -28,19 +29,17 @@ _Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
 class Endpoint:
     """The handlers and filters at `/evm/<name>`."""
 
-    def __init__(self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, slots: calls.ExecutionSlots) -> None:
+    def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots) -> None:
         self.node = node
         self.filters = filters = FilterTable()
-        self._chain = Chain(backend, node.genesis, rollup)
+        self._chain = chain
         constants = {
             "web3_clientVersion": f"sequencer/v{__version__}",
-            "net_version": str(rollup.chain_id),
+            "net_version": str(chain.rollup.chain_id),
             "net_listening": True,
-            "eth_chainId": hex(rollup.chain_id),
+            "eth_chainId": hex(chain.rollup.chain_id),
             "eth_accounts": (),
             "eth_coinbase": COINBASE,
-            "eth_gasPrice": hex(MIN_BASE_FEE),
-            "eth_maxPriorityFeePerGas": "0x0",  # Blocks are not ordered by fee.
             "eth_blobBaseFee": "0x1",
         }
         self.handlers = self.bind(
@@ -49,7 +48,9 @@ class Endpoint:
             ("net_peerCount", NoParams, self._count_peers),
             ("eth_syncing", NoParams, queries.get_sync_state),
             ("eth_blockNumber", NoParams, queries.get_block_number),
-            ("eth_feeHistory", api.FeeHistoryParams, queries.get_fee_history),
+            ("eth_gasPrice", NoParams, fees.get_gas_price),
+            ("eth_maxPriorityFeePerGas", NoParams, fees.get_priority_fee),
+            ("eth_feeHistory", api.FeeHistoryParams, fees.get_fee_history),
             ("eth_getBalance", api.AccountParams, queries.get_balance),
             ("eth_getTransactionCount", api.AccountParams, queries.get_nonce),
             ("eth_getCode", api.AccountParams, queries.get_code),
@@ -99,11 +100,12 @@ class Endpoint:
         return hex((await self.node.get_status()).peers)
 
 
-def make_endpoints(node: RpcBackend, backend: EvmBackend) -> dict[str, Endpoint]:
+def make_endpoints(node: RpcBackend, backend: EvmBackend, limits: RpcLimits) -> dict[str, Endpoint]:
     """Return the endpoint of each embedded EVM rollup by its path."""
-    genesis, slots = node.genesis, calls.ExecutionSlots()
+    genesis, slots = node.genesis, ExecutionSlots()
     rollups = map(genesis.get_rollup, genesis.item_rules.evm_rollups.values())
-    return {EVM_PATH_PREFIX + rollup.name: Endpoint(node, backend, rollup, slots) for rollup in rollups}
+    chains = [Chain(backend, genesis, rollup, limits) for rollup in rollups]
+    return {EVM_PATH_PREFIX + chain.rollup.name: Endpoint(node, chain, slots) for chain in chains}
 
 
 async def _get_constant(value: object, chain: Chain, params: NoParams) -> object:

@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TypeAlias, TypeVar
 
-from sequencer.api.ethereum import LogFields
+from msgspec import structs
+
+from sequencer.api.ethereum import LogFields, format_authorization
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.protocol.ethereum import rlp
-from sequencer.protocol.ethereum.block import BLOOM_BYTES, MIN_BASE_FEE, EvmBlock, Header, Log, compute_bloom
-from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, LEGACY, Transaction, decode_transaction
+from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
+from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, LEGACY, SET_CODE, Transaction, parse_transaction
 
 MAX_INLINE_OBJECTS = 128
 """The number of a block's transactions and logs that can be formatted in a few milliseconds."""
@@ -52,6 +54,7 @@ def format_header(header: Header) -> Json:
         "blobGasUsed": hex(header.blob_gas_used),
         "excessBlobGas": hex(header.excess_blob_gas),
         "parentBeaconBlockRoot": header.parent_beacon_block_root,
+        "requestsHash": header.requests_hash,
     }
 
 
@@ -69,7 +72,7 @@ def format_transaction(transaction: Transaction) -> Json:
         "to": transaction.to or None,
         "nonce": hex(transaction.nonce),
         "gas": hex(transaction.gas),
-        "gasPrice": hex(transaction.get_gas_price(MIN_BASE_FEE)),
+        "gasPrice": hex(transaction.max_fee_per_gas),
         "value": hex(transaction.value),
         "input": transaction.data,
         "v": hex(transaction.v),
@@ -79,9 +82,11 @@ def format_transaction(transaction: Transaction) -> Json:
     if transaction.type != LEGACY:
         fields["yParity"] = hex(transaction.v)
         fields["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
-    if transaction.type == DYNAMIC_FEE:
+    if transaction.type >= DYNAMIC_FEE:
         fields["maxFeePerGas"] = hex(transaction.max_fee_per_gas)
         fields["maxPriorityFeePerGas"] = hex(transaction.max_priority_fee_per_gas)
+    if transaction.type == SET_CODE:
+        fields["authorizationList"] = list(map(format_authorization, transaction.authorizations))
     return fields
 
 
@@ -99,6 +104,7 @@ class BlockFormatter:
         header = block.header
         self._position = {"blockHash": block.hash, "blockNumber": hex(header.number)}
         self._timestamp = hex(header.timestamp)
+        self._base_fee = header.base_fee_per_gas
         self._first_logs, self._cumulative_gas = [0], [0]
         for included in block.transactions:
             self._first_logs.append(self._first_logs[-1] + len(included.logs))
@@ -115,12 +121,14 @@ class BlockFormatter:
         return format_header(self.block.header) | fields
 
     def decode(self, index: int) -> Transaction:
+        """Return a transaction with its sender, but without the signers of its authorizations."""
         included = self.block.transactions[index]
-        return decode_transaction(included.raw, included.sender)
+        return structs.replace(parse_transaction(included.raw), sender=included.sender)
 
     def format_transaction(self, index: int) -> Json:
         position = {**self._position, "blockTimestamp": self._timestamp, "transactionIndex": hex(index)}
-        return format_transaction(self.decode(index)) | position
+        transaction = self.decode(index)
+        return format_transaction(transaction) | position | {"gasPrice": hex(transaction.get_gas_price(self._base_fee))}
 
     def format_receipt(self, index: int) -> Json:
         included, transaction = self.block.transactions[index], self.decode(index)
@@ -135,7 +143,7 @@ class BlockFormatter:
             "status": hex(included.is_success),
             "gasUsed": hex(included.gas_used),
             "cumulativeGasUsed": hex(self._cumulative_gas[index + 1]),
-            "effectiveGasPrice": hex(transaction.get_gas_price(MIN_BASE_FEE)),
+            "effectiveGasPrice": hex(transaction.get_gas_price(self._base_fee)),
             "logs": list(self.format_logs(index, list(enumerate(included.logs)))),
             "logsBloom": compute_bloom(included.logs).to_bytes(BLOOM_BYTES),
         }

@@ -1,23 +1,14 @@
-"""The Ethereum methods that read accounts, blocks, transactions, receipts and fees. Unknown objects are null."""
+"""The Ethereum methods that read accounts, blocks, transactions and receipts. Unknown objects are null."""
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from functools import partial
-from itertools import accumulate
-
 from sequencer.api import ethereum as api
-from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
-from sequencer.node.http.cpu_budget import cpu_checkpoint
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
-from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock
+from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction
-
-MAX_FEE_HISTORY_BLOCKS = 128
 
 
 async def get_block_number(chain: Chain, params: NoParams) -> str:
@@ -117,37 +108,3 @@ async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[
     await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
     block = await chain.find_block(digest)
     return None if block is None or (index := block.find_transaction(digest)) is None else (block, index)
-
-
-async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
-    """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
-    newest, percentiles = chain.resolve_number(params.newest), params.percentiles
-    if newest > chain.head.number:
-        raise make_error(f"request beyond head block: requested {newest}, head {chain.head.number}")
-    if percentiles and list(percentiles) != sorted(percentiles):
-        raise DecodeError("$.percentiles", "must be in ascending order")
-    ratios, rewards = list[float](), list[list[str]]()
-    for number in range(newest, max(newest - min(params.count, MAX_FEE_HISTORY_BLOCKS), -1), -1):
-        await cpu_checkpoint()
-        try:
-            (block,), _ = await chain.read_blocks(range(number, number + 1))
-        except RpcError as error:
-            if error.code is not ErrorCode.PRUNED_HISTORY or not ratios:
-                raise
-            break
-        ratios.insert(0, block.header.gas_used / block.header.gas_limit)
-        if percentiles:
-            rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
-    fees = [hex(MIN_BASE_FEE)] * (len(ratios) + 1)
-    history: Json = {"oldestBlock": hex(newest + 1 - len(ratios)), "baseFeePerGas": fees, "gasUsedRatio": ratios}
-    return history | {"reward": rewards} if percentiles else history
-
-
-def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
-    """Return the priority fees at percentiles of the block's gas."""
-    tips = sorted(
-        (formatter.decode(index).get_gas_price(MIN_BASE_FEE) - MIN_BASE_FEE, included.gas_used)
-        for index, included in enumerate(formatter.block.transactions)
-    ) or [(0, 0)]
-    totals = list(accumulate(gas for _, gas in tips))
-    return [hex(tips[bisect_left(totals, int(totals[-1] * percentile / 100))][0]) for percentile in percentiles]

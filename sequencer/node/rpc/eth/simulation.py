@@ -15,16 +15,16 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
-from sequencer.node.rpc.eth.calls import ExecutionSlots, add_call_margin, check_call, read_call, run_sliced
+from sequencer.node.rpc.eth.calls import check_call, guess_gas_limit, read_call
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import format_log
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.node.rpc.eth.submission import describe_leg, encode_bundle, make_rejection_error
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.binding import add_marker, get_markers
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, make_evm_bundle
@@ -35,7 +35,6 @@ from sequencer.vm.interface import BlockContext
 
 TIME_ADVANCE_MS = 1_000
 """Some contracts use more gas once the timestamp has advanced, so the simulated block is a second after the last."""
-MAX_ITEM_GAS = 1 << 24  # TODO: use the genesis parameter, and a separate cap for calls.
 
 
 async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> api.SimulatedBundle:
@@ -76,7 +75,7 @@ def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tup
         legs.append(_read_leg(value, legs, runner, rules, f"$.bundle.txs[{index}]"))
     open_legs = [index for index, leg in enumerate(raw.txs) if _lacks_gas_limit(leg)]
     terms = EvmTerms(raw.valid_until or U64_MAX, expand_evm_conditions(raw.conditions or (), "$.bundle.conditions"))
-    bundle = make_evm_bundle(_set_gas(legs, {index: legs[index].intrinsic_gas for index in open_legs}), terms, rules)
+    bundle = make_evm_bundle(_set_gas(legs, {index: legs[index].min_gas for index in open_legs}), terms, rules)
     if isinstance(bundle, Rejection):
         raise make_rejection_error(bundle)
     limits = _find_affordable_gas(bundle, open_legs, runner)
@@ -101,7 +100,9 @@ def _read_leg(
         raise DecodeError(f"{path}.chainId", f"must be one of {', '.join(map(hex, rules.evm_rollups))}")
     if call.sender is None:
         raise DecodeError(f"{path}.from", "is missing")
-    leg = read_call(call, runner.vms[rules.evm_rollups[call.chain_id]].state, MIN_BASE_FEE, path)
+    vm = runner.vms[rules.evm_rollups[call.chain_id]]
+    leg = read_call(call, vm.state, vm.base_fee, rules.max_item_gas, path)
+    leg = structs.replace(leg, max_fee_per_gas=leg.max_fee_per_gas or vm.base_fee)
     nonces = [each.nonce for each in earlier if (each.chain_id, each.sender) == (leg.chain_id, leg.sender)]
     if call.nonce is None and nonces:
         leg = structs.replace(leg, nonce=nonces[-1] + 1)
@@ -129,7 +130,7 @@ def _find_affordable_gas(bundle: EvmBundle, open_legs: Sequence[int], runner: Ev
         if spare >= values[account]:  # Otherwise the value has to come from an earlier leg.
             spare -= values[account]
         extra = max(spare, 0) // shares[account] // leg.max_fee_per_gas
-        limits[index] = leg.gas + min(extra, MAX_ITEM_GAS - bundle.gas)
+        limits[index] = leg.gas + min(extra, runner.config.parameters.evm_max_item_gas - bundle.gas)
     return limits
 
 
@@ -148,8 +149,8 @@ async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_l
     limits = {}
     for index in open_legs:
         leg = bundle.transactions[index]
-        spent = first.executions[index].gas_spent if index < len(first.executions) else leg.intrinsic_gas
-        limits[index] = spent if spent == leg.intrinsic_gas else min(add_call_margin(spent), leg.gas)
+        spent = first.executions[index].gas_spent if index < len(first.executions) else leg.min_gas
+        limits[index] = min(guess_gas_limit(leg, spent), leg.gas)
     while growable := [index for index in open_legs if limits[index] < bundle.transactions[index].gas]:
         result = await _run(base, replace(bundle, transactions=_set_gas(bundle.transactions, limits)))
         if result.outcome == first.outcome:
@@ -158,6 +159,6 @@ async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_l
         for index in [last] if last in growable else growable:
             limits[index] = min(limits[index] * 5 // 4, bundle.transactions[index].gas)
     gas = sum(leg.gas for leg in _set_gas(bundle.transactions, limits))
-    if gas > MAX_ITEM_GAS:
-        raise make_error(f"exceeds block gas limit: the legs need {gas} gas, but a bundle may have {MAX_ITEM_GAS}")
+    if gas > (cap := base.config.parameters.evm_max_item_gas):
+        raise make_error(f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle")
     return limits

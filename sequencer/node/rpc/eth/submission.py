@@ -13,7 +13,7 @@ from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import IncludedTransaction
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, InvalidTransactionError, decode_transaction
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError, parse_transaction
 from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -54,7 +54,7 @@ async def _send(node: RpcBackend, chain: Chain, raw: bytes, conditions: tuple[Ev
     if len(raw) > MAX_ITEM_BYTES:
         raise make_error(f"oversized data: transaction size {len(raw)}, limit {MAX_ITEM_BYTES}")
     try:
-        chain_id = decode_transaction(raw, sender=bytes(ADDRESS_BYTES)).chain_id  # The node recovers the sender.
+        chain_id = parse_transaction(raw).chain_id
     except InvalidTransactionError as error:
         raise make_error(str(error)) from None
     if chain_id not in (None, chain.rollup.chain_id):

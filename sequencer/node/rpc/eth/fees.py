@@ -1,0 +1,75 @@
+"""The Ethereum methods that suggest fees and report past ones. All fees are in wei per unit of gas."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from functools import partial
+from itertools import accumulate
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.methods import NoParams
+from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
+
+MAX_FEE_HISTORY_BLOCKS = 128
+
+
+def _suggest_tip(base_fee: int) -> int:
+    """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A41)."""
+    return 0 if base_fee == MIN_BASE_FEE else base_fee // 8
+
+
+async def get_priority_fee(chain: Chain, params: NoParams) -> str:
+    """Return a priority fee for the next block."""
+    return hex(_suggest_tip(compute_next_base_fee(chain.head, chain.genesis.parameters)))
+
+
+async def get_gas_price(chain: Chain, params: NoParams) -> str:
+    """Return the base fee of the next block plus the suggested priority fee."""
+    base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
+    return hex(base_fee + _suggest_tip(base_fee))
+
+
+async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
+    """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
+    newest, percentiles = chain.resolve_number(params.newest), params.percentiles
+    if newest > chain.head.number:
+        raise make_error(f"request beyond head block: requested {newest}, head {chain.head.number}")
+    if percentiles and list(percentiles) != sorted(percentiles):
+        raise DecodeError("$.percentiles", "must be in ascending order")
+    headers, rewards = list[Header](), list[list[str]]()
+    for number in range(newest, max(newest - min(params.count, MAX_FEE_HISTORY_BLOCKS), -1), -1):
+        await cpu_checkpoint()
+        try:
+            (block,), _ = await chain.read_blocks(range(number, number + 1))
+        except RpcError as error:
+            if error.code is not ErrorCode.PRUNED_HISTORY or not headers:
+                raise
+            break
+        headers.insert(0, block.header)
+        if percentiles:
+            rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
+    fees = [header.base_fee_per_gas for header in headers]
+    fees += [compute_next_base_fee(header, chain.genesis.parameters) for header in headers[-1:]]
+    history: Json = {
+        "oldestBlock": hex(newest + 1 - len(headers)),
+        "baseFeePerGas": list(map(hex, fees)),
+        "gasUsedRatio": [header.gas_used / header.gas_limit for header in headers],
+    }
+    return history | {"reward": rewards} if percentiles else history
+
+
+def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:
+    """Return the priority fees at percentiles of the block's gas. Forced transactions can pay below the base fee."""
+    base_fee = formatter.block.header.base_fee_per_gas
+    tips = sorted(
+        (max(0, formatter.decode(index).get_gas_price(base_fee) - base_fee), included.gas_used)
+        for index, included in enumerate(formatter.block.transactions)
+    ) or [(0, 0)]
+    totals = list(accumulate(gas for _, gas in tips))
+    return [hex(tips[bisect_left(totals, int(totals[-1] * percentile / 100))][0]) for percentile in percentiles]

@@ -1,0 +1,102 @@
+"""Run the EVM for a client without delaying consensus, which shares its thread.
+
+The EVM runs in slices, and the client's CPU budget applies between them. The engine computes an expensive precompile or
+a trace's JSON on a thread of its own, which cannot be stopped. A client pays for that thread too, and keeps its slot
+until the thread has ended.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from typing import TypeVar
+from weakref import WeakValueDictionary
+
+import trio
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import charge_cpu, cpu_checkpoint, get_client
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
+from sequencer.vm.evm.execution import Sliced
+
+MAX_EXECUTIONS = 32
+MAX_EXECUTIONS_PER_ADDRESS = 4
+"""Each running transaction holds its memory, its call stack and at most one thread. Further calls wait."""
+POLL_SECONDS = 0.005
+"""The pause before asking again whether a thread has ended."""
+_LOG = logging.getLogger(__name__)
+_T = TypeVar("_T")
+
+
+class ExecutionSlots:
+    """Limits the calls that run at once, so that one address cannot take all slots while it waits for its budget."""
+
+    def __init__(self) -> None:
+        self._all = trio.Semaphore(MAX_EXECUTIONS)
+        self._by_client: WeakValueDictionary[str, trio.Semaphore] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def hold(self) -> AsyncIterator[None]:
+        async with self._by_client.setdefault(get_client(), trio.Semaphore(MAX_EXECUTIONS_PER_ADDRESS)), self._all:
+            yield
+
+
+async def run_sliced(computation: Sliced[_T]) -> _T:
+    """Run a computation, letting other tasks run before each slice. Cancellation abandons it.
+
+    Raises:
+        RpcError: The engine refused a transaction or panicked. In a block that would stop the node, but a client's
+            overrides and tracers reach states that no block can.
+    """
+    with closing(computation):
+        try:
+            while True:
+                await cpu_checkpoint()
+                await _advance(computation)
+        except _FinishedError as finished:
+            result: _T = finished.args[0]
+            return result
+        except InvariantViolation as error:
+            raise make_error(f"invalid call: {error}") from None
+        except BaseException as error:
+            if type(error).__name__ != "PanicException":  # PyO3 does not export the class.
+                raise
+            _LOG.exception("the EVM panicked in a call")
+            raise RpcError(ErrorCode.INTERNAL_ERROR, "internal error (the EVM panicked)") from None
+
+
+class _FinishedError(Exception):
+    """Carries a computation's result, because `StopIteration` cannot leave a coroutine."""
+
+
+async def _advance(computation: Sliced[object]) -> None:
+    """Run one slice, and further ones for as long as they wait for a thread. Charge the client for that thread.
+
+    The engine does not report its threads. The charge is what all other threads used meanwhile, up to one core.
+    """
+    started, others = time.perf_counter(), _measure_other_threads()
+    try:
+        while _run_slice(computation):
+            with trio.CancelScope(shield=True):
+                await trio.sleep(POLL_SECONDS)
+    finally:
+        charge_cpu(max(0, min(_measure_other_threads() - others, time.perf_counter() - started)))
+
+
+def _run_slice(computation: Sliced[object]) -> bool:
+    """Return whether the slice was idle for so long that it may have given up waiting for a thread."""
+    wall, cpu = time.perf_counter(), time.thread_time()
+    try:
+        next(computation)
+    except StopIteration as stop:
+        raise _FinishedError(stop.value) from None
+    wall, cpu = time.perf_counter() - wall, time.thread_time() - cpu
+    return wall >= RESPONSIVE_WAIT_SECONDS and wall - cpu > RESPONSIVE_WAIT_SECONDS / 2
+
+
+def _measure_other_threads() -> float:
+    return time.process_time() - time.thread_time()

@@ -1,0 +1,74 @@
+"""The limits on the Ethereum calls of clients."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+
+import pytest
+import trio
+import trio.testing
+from prometheus_client import CollectorRegistry
+
+from sequencer.api.errors import RpcError
+from sequencer.node.http.cpu_budget import CURRENT_METER, CpuBudget, Meter
+from sequencer.node.http.metrics import RpcMetrics
+from sequencer.node.rpc.eth.scheduling import MAX_EXECUTIONS, MAX_EXECUTIONS_PER_ADDRESS, ExecutionSlots, run_sliced
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
+from sequencer.vm.evm.execution import Environment, Execution, Sliced
+
+
+async def test_one_address_cannot_take_all_slots_and_all_addresses_share_a_limit(nursery: trio.Nursery) -> None:
+    slots, budget, running = ExecutionSlots(), CpuBudget(1, RpcMetrics(CollectorRegistry())), Counter[str]()
+
+    async def run(client: str) -> None:
+        CURRENT_METER.set(Meter(budget, client))
+        async with slots.hold():
+            running[client] += 1
+            await trio.sleep_forever()
+
+    for clients in (["greedy"] * MAX_EXECUTIONS, list(map(str, range(MAX_EXECUTIONS)))):
+        for client in clients:
+            nursery.start_soon(run, client)
+        await trio.testing.wait_all_tasks_blocked()
+
+    assert (running["greedy"], running.total()) == (MAX_EXECUTIONS_PER_ADDRESS, MAX_EXECUTIONS)
+
+
+def start(transaction: Transaction) -> Sliced[Execution]:
+    environment = Environment(chain_id=1, number=1, timestamp=1, gas_limit=transaction.gas, base_fee=0)
+    return Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS).execute(Journal(StateTree()), environment, transaction, {})
+
+
+async def test_abandoned_call_outlasts_its_precompile_and_pays_for_it_while_other_tasks_run() -> None:
+    registry, rounds, turns = CollectorRegistry(), 5_000_000, 0
+    CURRENT_METER.set(Meter(CpuBudget(1, RpcMetrics(registry)), "client"))
+    blake2 = Transaction(to=(9).to_bytes(20), gas=2 * rounds, data=rounds.to_bytes(4) + bytes(209))
+    has_started, others = trio.Event(), time.process_time() - time.thread_time()
+
+    def compute() -> Sliced[Execution]:
+        has_started.set()
+        return (yield from start(blake2))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_sliced, compute())
+        await has_started.wait()
+        nursery.cancel_scope.cancel()
+        while nursery.child_tasks:
+            turns += 1
+            with trio.CancelScope(shield=True):
+                await trio.sleep(0.001)
+    await trio.sleep(0.1)  # A thread that was left running would now use more time than the client has paid for.
+
+    used = time.process_time() - time.thread_time() - others
+    charged = next(each.samples[0].value for each in registry.collect() if each.name.endswith("cpu_seconds"))
+    assert turns > 1
+    assert charged >= 0.8 * used > 0
+
+
+async def test_transaction_that_the_engine_refuses_is_an_error_of_the_call() -> None:
+    with pytest.raises(RpcError, match="invalid call"):
+        await run_sliced(start(Transaction(to=bytes(20), gas=21_000, value=1)))
