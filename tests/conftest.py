@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import sys
 from collections import Counter
 from collections.abc import Generator, Iterator
 
@@ -14,6 +15,8 @@ from hypothesis import HealthCheck, settings
 from sequencer.api import keys
 from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
+
+RECURSION_LIMIT = sys.getrecursionlimit()
 
 # A busy machine must not fail a test, and a failure must be reproducible.
 settings.register_profile("tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
@@ -62,6 +65,11 @@ def _cheap_key_encryption() -> None:
 @pytest.fixture(scope="session", autouse=True)
 def _default_hangup() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_DFL)  # Under nohup, nodes would ignore the signal that some tests send.
+
+
+@pytest.fixture(autouse=True)
+def _safe_recursion_limit() -> None:
+    sys.setrecursionlimit(RECURSION_LIMIT)  # eth-account raises it so far that deeply nested input overflows the stack.
 
 
 @pytest.fixture(scope="module")

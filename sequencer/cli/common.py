@@ -61,8 +61,8 @@ GenesisParameters = Annotated[
     Option(
         "--param",
         metavar="NAME=VALUE",
-        help="Set a protocol parameter in the genesis, such as evm_gas_per_second=2000000, evm_gas_burst=8000000 or "
-        "evm_slow_precompiles=true. Repeatable.",
+        help="Set a protocol parameter in the genesis, such as evm_gas_per_second=2000000 or "
+        "evm_max_item_gas=30000000. Repeatable.",
     ),
 ]
 StateFiles = Annotated[

@@ -17,7 +17,7 @@ PURE_MODULES = {
     *("__future__", "abc", "array", "base64", "binascii", "bisect", "collections", "contextlib", "copy"),
     *("dataclasses", "enum", "functools", "hashlib", "heapq", "itertools", "math", "operator", "re", "struct"),
     *("types", "typing", "msgpack", "msgspec", "nacl", "pyrsistent", "sequencer"),
-    *("coincurve", "Crypto", "cryptography", "eth", "fractions", "greenlet"),
+    *("coincurve", "Crypto", "cryptography", "fractions", "_sequencer_evm"),
 }
 IMPURE_BUILTINS = {"open", "print", "input", "exec", "eval", "breakpoint", "__import__", "hash", "id"}
 """`hash` and `id` are listed because their results differ between processes."""
@@ -45,7 +45,6 @@ def is_impure(node: ast.AST) -> bool:
 def test_G5_core_uses_no_clock_randomness_or_io() -> None:
     core = [path for package in CORE_PACKAGES for path in get_sources(f"sequencer/{package}")]
     core.remove(ROOT / "sequencer/vm/discovery.py")  # It reads entry points, and only the drivers call it.
-    core.remove(ROOT / "sequencer/vm/evm/pyevm/__init__.py")  # It sets the recursion limit.
     assert ROOT / "sequencer/replica/replica.py" in core
     nodes = ((path, node) for path in core for node in ast.walk(ast.parse(path.read_text())))
     assert [f"{path}: {ast.unparse(node)}" for path, node in nodes if is_impure(node)] == []

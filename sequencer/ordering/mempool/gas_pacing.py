@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Protocol
 
-from sequencer.protocol.items.evm_bundle import BudgetId, GasDemand
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId, GasDemand
 from sequencer.protocol.primitives import ChannelKey
 
 PRIOR_GAS = 1_000_000
@@ -110,13 +110,13 @@ class GasPacer:
         for queue in self.queues.values():
             queue.waiting.pop(key, None)
 
-    def serve(self, promote: Callable[[ChannelKey], None]) -> None:
+    def serve(self, promote: Callable[[ChannelKey], None], can_decrypt: Callable[[], bool]) -> None:
         """Call `promote` for the waiting channels by descending tip and then by arrival, while budgets have room."""
         for budget, queue in list(self.queues.items()):
             turns = count()
             heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]
             heapq.heapify(heap)
-            while heap and heap[0][0] <= 0 and self.has_room(budget):
+            while heap and heap[0][0] <= 0 and self.has_room(budget) and (budget != ENCRYPTED_BUDGET or can_decrypt()):
                 key = heapq.heappop(heap)[2]
                 queue.min_tip = max(0, -heap[0][0]) if heap else 0
                 served = queue.waiting.get(key)

@@ -339,7 +339,7 @@ class Mempool:
 
     def _serve_paced(self, now: Instant) -> None:
         """Give the channels that wait for a pacer their turns."""
-        self._pacer.serve(lambda key: self._promote(key, now))
+        self._pacer.serve(lambda key: self._promote(key, now), self._decryption_pacer.admits)
         for key in list(self._queues.awaiting_decryption):
             if not self._decryption_pacer.admits():
                 break

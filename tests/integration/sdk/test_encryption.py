@@ -17,7 +17,6 @@ from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.sdk import (
     Account,
     BundleBuilder,
@@ -270,5 +269,5 @@ async def test_sender_reports_the_outcome_of_the_plaintext_or_the_abort_of_the_e
 
 
 def test_declared_gas_is_a_power_of_two_within_the_limits() -> None:
-    limits = (0, 21_000, 1 << 17, (1 << 17) + 1, 5_000_000)
-    assert list(map(round_gas, limits)) == [0, 1 << 17, 1 << 17, 1 << 18, MAX_ITEM_GAS]
+    limits = (0, 21_000, 1 << 17, (1 << 17) + 1, 9_000_000)
+    assert [round_gas(gas, 10**7) for gas in limits] == [0, 1 << 17, 1 << 17, 1 << 18, 10**7]

@@ -8,10 +8,11 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import Account, list_account_entries, read_account, read_storage
-from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.ethereum.transaction import SET_CODE, Transaction, get_address, sign_transaction
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -24,6 +25,7 @@ ROLLUPS = {CHAIN_A: 4, CHAIN_B: 5}
 KEYS = {get_address(derive_key(index)): derive_key(index) for index in range(4)}
 ALICE, BOB, CAROL, DAVE = KEYS
 FOREVER = 2**40
+MAX_ITEM_GAS = GENESIS.parameters.evm_max_item_gas
 
 
 def make_evm_genesis(contracts: Mapping[bytes, bytes] = {}, base: Genesis = GENESIS, **parameters: Any) -> Genesis:
@@ -40,6 +42,11 @@ def make_evm_genesis(contracts: Mapping[bytes, bytes] = {}, base: Genesis = GENE
 
 def sign(transaction: Transaction) -> Transaction:
     return sign_transaction(transaction, KEYS[transaction.sender])
+
+
+def authorize(authority: bytes, contract: bytes, nonce: int, chain_id: int = 0) -> dict[str, Any]:
+    """Return the fields of a transaction with which an account delegates to a contract (EIP-7702)."""
+    return {"type": SET_CODE, "authorizations": (Authorization(chain_id, contract, nonce).sign(KEYS[authority]),)}
 
 
 def encode_plain(transaction: Transaction, conditions: Sequence[EvmCondition] = ()) -> bytes:

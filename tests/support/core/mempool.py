@@ -48,7 +48,15 @@ class FakeAccounts:
     unfunded: set[Digest] = field(default_factory=set)
     """Ids of bundles to reject as unfunded regardless of the balance."""
     time_ms: int = 0
-    available_gas: int = 0
+
+    def get_available_gas(self, budget: int) -> int:
+        return 0
+
+    def get_base_fee(self, budget: int) -> int:
+        return 0
+
+    def is_delegated(self, account: bytes) -> bool:
+        return False
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
         raise NotImplementedError("tests of Ethereum transactions use a real engine")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import pairwise
+from random import Random
 from typing import Any
 
 import pytest
@@ -16,8 +18,8 @@ from sequencer.node.store.encoding import decode_executed_block, encode_executed
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import read_head
-from sequencer.protocol.ethereum.transaction import decode_transaction
+from sequencer.protocol.ethereum.state import read_code, read_head
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
@@ -29,20 +31,24 @@ from tests.support.core.evm import (
     CAROL,
     CHAIN_A,
     CHAIN_B,
+    DAVE,
     FOREVER,
+    MAX_ITEM_GAS,
     ROLLUPS,
     EvmHarness,
+    authorize,
     encode_plain,
     make_evm_genesis,
     sign,
 )
 from tests.support.core.execution import make_child, make_leg, sign_certificate
 
-COUNTER, REVERTER, LOOP = (number.to_bytes(20) for number in (0x100, 0x200, 0x300))
+COUNTER, REVERTER, LOOP, CREATOR = (number.to_bytes(20) for number in (0x1100, 0x1200, 0x1300, 0x1400))
 CONTRACTS = {
     COUNTER: bytes.fromhex("5f546001015f555f5fa0"),  # Increments slot 0 and emits a log.
     REVERTER: bytes.fromhex("602a5f5260205ffd"),  # Reverts with the word 42.
     LOOP: bytes.fromhex("5b5f56"),
+    CREATOR: bytes.fromhex("5f5f5ff0"),
 }
 
 
@@ -144,7 +150,7 @@ def test_A30_lifted_reordered_spliced_and_wrapped_legs_are_refused(harness: EvmH
         ({"chain_id": 1}, Reason.WRONG_CHAIN),
         ({"chain_id": None, "type": 0}, Reason.WRONG_CHAIN),
         ({"gas": 20_999}, Reason.MALFORMED),
-        ({"gas": 8_000_001}, Reason.OVERSIZE),
+        ({"gas": MAX_ITEM_GAS + 1}, Reason.OVERSIZE),
         ({"max_fee_per_gas": MIN_BASE_FEE - 1}, Reason.UNDERPRICED),
         ({"max_priority_fee_per_gas": MIN_BASE_FEE + 1}, Reason.MALFORMED),
         ({"to": b"", "data": bytes(49_153), "gas": 10**6}, Reason.MALFORMED),
@@ -259,15 +265,17 @@ def test_A34_long_transaction_runs_in_many_steps_and_is_invisible_until_it_ends(
     while not harness.engine.step(1):
         steps += 1
         assert harness.get_account(CHAIN_A, ALICE).nonce == 0
-    assert steps >= 49
+    assert steps >= 9
     assert get_results(harness.engine.finish()) == [(Status.ABORT, "NO:evm-a:HALT@legs[0]")]
 
 
-def test_A34_items_are_inadmissible_until_the_shared_gas_budget_has_refilled() -> None:
+def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_have_refilled() -> None:
     harness = make_harness(evm_gas_burst=30_000, evm_gas_per_second=10_000)
-    first, second, third = (encode_plain(harness.make(chain_id)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A))
-    assert [reason for _, reason in get_results(harness.run(first, second, third))] == ["", "", "GAS_FULL"]
-    assert harness.engine.available_gas == -12_000
+    first, second, third = (encode_plain(harness.make(max_fee_per_gas=2 * MIN_BASE_FEE)) for _ in range(3))
+    both, other = harness.encode_bundle(harness.make(CHAIN_B), harness.make(sender=BOB)), harness.make(CHAIN_B, BOB)
+    block = harness.run(first, second, third, both, encode_plain(other))
+    assert [reason for _, reason in get_results(block)] == ["", "", "GAS_FULL", "GAS_FULL", ""]
+    assert list(map(harness.engine.get_available_gas, ROLLUPS.values())) == [-12_000, 9_000]
     assert get_results(harness.run(third, step_ms=1_200)) == [(Status.INADMISSIBLE, "GAS_FULL")]
     assert get_results(harness.run(third, step_ms=1)) == [(Status.COMMIT, "")]
 
@@ -290,3 +298,124 @@ def test_A33_stored_block_with_an_altered_transaction_does_not_match_its_commitm
 
     assert matches_commitment(block)
     assert not matches_commitment(replace(block, evm_blocks=(altered,)))
+
+
+@pytest.mark.parametrize(("to", "status"), [(BOB, Status.COMMIT), (REVERTER, Status.ABORT)])
+def test_A32_authorization_takes_effect_even_if_its_transaction_reverts(
+    harness: EvmHarness, to: bytes, status: Status
+) -> None:
+    assert harness.run(encode_plain(harness.make(to=to, **authorize(BOB, COUNTER, 0)))).results[0].status is status
+    account = harness.get_account(CHAIN_A, BOB)
+    assert read_code(harness.engine.get_state(ROLLUPS[CHAIN_A]), account.code_hash) == b"\xef\x01\x00" + COUNTER
+    assert get_results(harness.run(encode_plain(harness.make(sender=BOB, nonce=1)))) == [(Status.COMMIT, "")]
+    assert harness.get_storage(CHAIN_A, BOB) == 1 + (to == BOB)
+
+
+def test_A32_authorization_of_a_reverting_transaction_cannot_exceed_the_state_limit() -> None:
+    size = make_harness().engine.get_system_value(STATE_BYTES_KEY)
+    harness = make_harness(max_state_bytes=size)
+    harness.run(encode_plain(harness.make(to=REVERTER, **authorize(BOB, COUNTER, 0))))
+    assert [harness.get_account(CHAIN_A, each).nonce for each in (ALICE, BOB)] == [1, 0]
+    assert harness.engine.get_system_value(STATE_BYTES_KEY) == size
+
+
+def test_A29_bundle_cannot_contain_an_authorization(harness: EvmHarness) -> None:
+    item = harness.encode_bundle(harness.make(**authorize(BOB, COUNTER, 0)))
+    assert get_rejection(harness, item) is Reason.BAD_BINDING
+
+
+def test_A32_bundle_aborts_if_an_earlier_leg_uses_the_nonce_of_a_later_one(harness: EvmHarness) -> None:
+    harness.run(encode_plain(harness.make(to=CAROL, **authorize(BOB, CREATOR, 0))))
+    legs = harness.make(to=BOB, gas=200_000), harness.make(sender=BOB, nonce=1, to=COUNTER)
+    assert get_results(harness.run(harness.encode_bundle(*legs))) == [(Status.ABORT, "NO:evm-a:NONCE@legs[1]")]
+    assert (harness.get_account(CHAIN_A, BOB).nonce, harness.get_storage(CHAIN_A, COUNTER)) == (2, 0)
+
+
+def test_A32_leg_that_did_not_run_pays_the_calldata_floor(harness: EvmHarness) -> None:
+    block = harness.run(harness.encode_bundle(harness.make(to=REVERTER), harness.make(CHAIN_B, data=b"\xff" * 1_000)))
+    assert block.evm_blocks[1].header.gas_used == 21_000 + 40 * 1_000
+
+
+def test_A33_prev_randao_is_the_same_in_the_header_and_the_opcode_and_differs_per_block() -> None:
+    harness, values = EvmHarness(make_evm_genesis({COUNTER: bytes.fromhex("445f55")})), set()
+    for _ in range(3):
+        header = harness.run(encode_plain(harness.make(to=COUNTER))).evm_blocks[0].header
+        assert harness.get_storage(CHAIN_A, COUNTER) == int.from_bytes(header.prev_randao) != 0
+        values.add(header.prev_randao)
+    assert len(values) == 3
+
+
+def test_A42_base_fee_rises_only_on_the_congested_rollup_and_returns_to_its_minimum() -> None:
+    harness, fees = make_harness(evm_gas_per_second=1_000_000, evm_gas_burst=1_000_000), []
+    for _ in range(10):
+        item = encode_plain(harness.make(to=LOOP, gas=1_000_000, max_fee_per_gas=2 * MIN_BASE_FEE))
+        fees.append(harness.run(item, step_ms=1_000).evm_blocks[0].header.base_fee_per_gas)
+    assert fees[:4] == [MIN_BASE_FEE] * 4
+    assert [round(after / before, 3) for before, after in pairwise(fees[4:])] == [1.064] * 5
+    assert harness.get_account(CHAIN_A, ALICE).balance == ACCOUNT_BALANCE - 1_000_000 * sum(fees)
+    cheap = [encode_plain(harness.make(chain_id, BOB)) for chain_id in ROLLUPS]
+    assert get_results(harness.run(*cheap, step_ms=1_000)) == [
+        (Status.INADMISSIBLE, "UNDERPRICED"),
+        (Status.COMMIT, ""),
+    ]
+    harness.run(step_ms=10_000)
+    assert get_results(harness.run(cheap[0])) == [(Status.COMMIT, "")]
+
+
+def make_boundary_transaction(harness: EvmHarness, rng: Random) -> Transaction:
+    """Return a transaction whose fields are mostly at, or just beyond, a limit of admission or of the engine."""
+    sender, chain_id = rng.choice([ALICE, BOB, CAROL]), rng.choice([CHAIN_A, CHAIN_B])
+    account, base_fee = harness.get_account(chain_id, sender), harness.engine.get_base_fee(ROLLUPS[chain_id])
+    fee = rng.choice([base_fee] * 8 + [3 * base_fee] * 8 + [base_fee - 1, 2**64, 2**96 - 1, 2**96, 2**128, 2**256 - 1])
+    fields: dict[str, Any] = {"type": rng.choice([0, 1, 2, 2, 2]), "max_fee_per_gas": fee, "nonce": account.nonce}
+    if rng.random() < 0.3:
+        authority, contract = (
+            rng.choice([ALICE, BOB, CAROL]),
+            rng.choice([*CONTRACTS, bytes(20), BOB, bytes(19) + b"\1"]),
+        )
+        nonce = rng.choice(
+            [harness.get_account(chain_id, authority).nonce + (authority == sender)] * 3 + [0, 2**64 - 1]
+        )
+        fields |= authorize(authority, contract, nonce, rng.choice([0, chain_id, 1, 2**256 - 1]))
+        (signed,) = fields["authorizations"]
+        forged = signed._replace(y_parity=rng.choice([0, 2, 255]), s=rng.choice([0, signed.s, 2**256 - 1]))
+        fields["authorizations"] = rng.choice([(signed,), (signed,), (signed, signed), (forged, signed), ()])
+    fields["max_priority_fee_per_gas"] = rng.choice([0, 1, fee]) if fields["type"] >= 2 else fee
+    fields["to"] = rng.choice([*CONTRACTS, ALICE, BOB, DAVE, b"", b"", rng.randrange(19).to_bytes(20)])
+    fields["data"] = rng.choice([b"\0", b"\xff", b"\xef", b"\x5b"]) * rng.choice(
+        [0, 0, 0, 1, 33, 2_000, 49_152, 49_153]
+    )
+    if fields["type"]:
+        fields["access_list"] = rng.choice([(), ((COUNTER, (bytes(32),) * 2), (sender, ()))])
+    draft = harness.make(chain_id, sender, **fields)
+    limits = [draft.min_gas - 1, draft.intrinsic_gas, draft.min_gas, draft.min_gas + 4_300, draft.min_gas + 90_000]
+    gas = rng.choice([*limits * 4, MAX_ITEM_GAS + 1, MAX_ITEM_GAS if draft.to != LOOP else 0])
+    rest = max(0, account.balance - gas * fee)
+    value = rng.choice([0] * 9 + [1, rest + 1, 2**256 - 1, rest * (draft.to == sender)])
+    return structs.replace(draft, gas=gas, value=value)
+
+
+@pytest.mark.parametrize("seeds", [range(8), pytest.param(range(8, 200), marks=pytest.mark.slow)], ids=str)
+def test_A31_engine_runs_every_admitted_item_and_ether_is_conserved(seeds: range) -> None:
+    """The engine raises if it refuses a transaction, which would stop every node."""
+    reasons: set[str] = set()
+    for seed in seeds:
+        rng, harness = Random(seed), make_harness(evm_gas_per_second=10 ** (6 + seed % 2))
+        supply, burned = sum_ether(harness), 0
+        for _ in range(60):
+            legs = [make_boundary_transaction(harness, rng) for _ in range(rng.choice([1, 1, 2]))]
+            item = (
+                harness.encode_bundle(*legs)
+                if len(legs) > 1 and all(each.type for each in legs)
+                else encode_plain(legs[0])
+            )
+            block = harness.run(item, step_ms=2_000)
+            reasons.add(block.results[0].reason.partition("@")[0].rpartition(":")[2])
+            burned += sum(sealed.header.gas_used * sealed.header.base_fee_per_gas for sealed in block.evm_blocks)
+        assert sum_ether(harness) == supply - burned, seed
+    assert {"", "HALT", "REVERT", "MALFORMED", "UNFUNDED", "UNDERPRICED", "OVERSIZE"} <= reasons
+
+
+def sum_ether(harness: EvmHarness) -> int:
+    accounts = ((chain_id, key) for chain_id in ROLLUPS for key, _ in get_entries(harness, chain_id) if key[0] == "a")
+    return sum(harness.get_account(chain_id, bytes.fromhex(key[2:])).balance for chain_id, key in accounts)

@@ -6,7 +6,6 @@ import json
 from pathlib import Path
 
 import pytest
-from sequencer.vm.evm.pyevm.state import TransactionState
 
 from scripts.state_tests import Json, load_tests, main, run_test
 from tests.support.tools import SHARED, needs_shared
@@ -43,5 +42,5 @@ def test_upstream_file_passes_and_fails_on_a_faulty_vm(
     (tmp_path / "test.json").write_text(json.dumps({"name": upstream}))
     monkeypatch.setattr("sys.argv", ["state_tests.py", str(tmp_path)])
     assert main() == 0
-    monkeypatch.setattr(TransactionState, "get_transient_storage", lambda *_: b"")
+    monkeypatch.setattr("sequencer.vm.evm.engine._apply_change", lambda *_: None)
     assert main() == 1

@@ -30,12 +30,12 @@ from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
 from sequencer.protocol.items.item import check_forced_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import ValidatorShares
 from tests.support.core import evm
 from tests.support.core.encryption import SEED, DecryptingHarness, add_encryption_keys, get_decryption_key
+from tests.support.core.evm import MAX_ITEM_GAS
 from tests.support.core.execution import (
     ALICE,
     ALPHA,

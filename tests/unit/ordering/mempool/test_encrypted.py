@@ -14,12 +14,12 @@ from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
 from sequencer.protocol.items.item import CheckedItem, ClientItem, check_plaintext
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.replica.pipeline import map_consumed_sequences
 from tests.support.core import evm
 from tests.support.core.committee import at
 from tests.support.core.encryption import SEED, DecryptingHarness, add_encryption_keys
+from tests.support.core.evm import MAX_ITEM_GAS
 from tests.support.core.execution import ALICE, BOB, CAROL, verify_token
 
 
@@ -72,7 +72,7 @@ class Node(DecryptingHarness):
 
 def test_O11_declared_gas_counts_in_full_towards_the_share_of_the_budget() -> None:
     node = Node()
-    gas = node.engine.available_gas // 8 + 1
+    gas = node.engine.get_available_gas(0) // 8 + 1
     node.add(*(node.encrypt_transfer(sequence, gas)[0] for sequence in range(5)))
     assert (node.mempool.size, len(node.lane)) == (5, 2)
 
@@ -96,7 +96,7 @@ def test_O11_decrypted_transaction_replaces_a_pending_one_with_its_nonce() -> No
 def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactions() -> None:
     node = Node()
     node.add(*(node.encrypt_junk(channel, MAX_ITEM_GAS) for channel in range(20)))
-    plain = [node.make_plain(gas=node.engine.available_gas // 4) for _ in range(3)]
+    plain = [node.make_plain(gas=node.engine.get_available_gas(0) // 4) for _ in range(3)]
     node.add(*plain)
     for each in plain:
         assert each.id in node.execute_lane()
@@ -105,8 +105,8 @@ def test_O11_declared_gas_that_nobody_pays_for_does_not_hold_up_plain_transactio
 def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
     node = Node()
     node.add(*(node.make_plain(gas=MAX_ITEM_GAS) for _ in range(3)))
-    node.add(*(node.encrypt_junk(channel, node.engine.available_gas // 8) for channel in range(3)))
-    assert [len(node.execute_lane()) for _ in range(3)] == [2, 2, 2]
+    node.add(*(node.encrypt_junk(channel, node.engine.get_available_gas(0) // 8) for channel in range(3)))
+    assert [len(node.execute_lane()) for _ in range(3)] == [3, 2, 1]
 
 
 def test_O11_block_does_not_revisit_every_waiting_channel(monkeypatch: pytest.MonkeyPatch) -> None:

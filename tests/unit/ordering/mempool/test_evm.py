@@ -12,12 +12,12 @@ from sequencer.ordering.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.transaction import decode_transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle, make_evm_account
 from sequencer.protocol.items.outcome import Reason, Status
-from sequencer.protocol.parameters import MAX_ITEM_GAS
 from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.pipeline import map_consumed_sequences, sum_gas_used
+from sequencer.replica.pipeline import map_consumed_sequences, map_gas_used
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from tests.support.core.committee import at
 from tests.support.core.evm import (
@@ -27,8 +27,10 @@ from tests.support.core.evm import (
     CHAIN_A,
     CHAIN_B,
     DAVE,
+    MAX_ITEM_GAS,
     ROLLUPS,
     EvmHarness,
+    authorize,
     encode_plain,
     make_evm_genesis,
 )
@@ -65,9 +67,10 @@ class Node(EvmHarness):
         own, self.lane, self.now_ms = self.lane, [], self.now_ms + step_ms
         block, items = self.run(*foreign, *own, step_ms=step_ms), [self.decode(item) for item in (*foreign, *own)]
         touched, now = [key for item in items for key, _ in item.nonces], at(self.now_ms)
+        touched += [key for item in items for key in item.authorities]
         own_ids = [item.id for item in items[len(foreign) :]]
         consumers = map_consumed_sequences(items, block)
-        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, (), sum_gas_used(block))
+        self.mempool.on_executed(touched, own_ids, self.engine.height, now, consumers, (), map_gas_used(block))
         self.mempool.on_certified(self.engine.height, now)
         return block
 
@@ -77,6 +80,10 @@ class Node(EvmHarness):
 
     def get_pending_nonce(self, chain_id: int, address: bytes) -> int:
         return self.mempool.get_pending_sequence(make_evm_account(ROLLUPS[chain_id], address), 0)
+
+
+def offer(tip: int) -> dict[str, int]:
+    return {"gas": 21_000, "max_fee_per_gas": 100 * MIN_BASE_FEE, "max_priority_fee_per_gas": tip}
 
 
 def test_O10_bundle_waits_for_the_predecessors_of_all_legs_and_releases_their_successors() -> None:
@@ -227,7 +234,82 @@ def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_
     assert node.submit(encode_plain(node.make(nonce=3, max_fee_per_gas=2 * MIN_BASE_FEE))) is None
     newcomers = [(chain_id, sender) for chain_id in ROLLUPS for sender in (BOB, CAROL, DAVE)]
     reasons = [node.submit(encode_plain(node.make(*account))) for account in newcomers]
-    assert reasons == [None] * 4 + [Reason.QUEUE_FULL] * 2
+    assert reasons == [None] * 5 + [Reason.QUEUE_FULL]  # The second rollup has room for one, and none waited before.
+    assert node.submit(encode_plain(node.make(CHAIN_B, ALICE, **offer(1)))) is None
     while node.mempool.size:
         node.order(step_ms=1_000)
-    assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 8
+    assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 10
+
+
+def list_tips(node: Node) -> list[int]:
+    """Execute blocks until the mempool is empty, and return the tip of each transaction in the order of execution."""
+    while node.mempool.size:
+        node.order(step_ms=1_000)
+    included = (each for block in node.blocks for sealed in block.evm_blocks for each in sealed.transactions)
+    return [decode_transaction(each.raw).max_priority_fee_per_gas for each in included]
+
+
+def test_O10_waiting_transactions_enter_the_lane_by_descending_tip() -> None:
+    node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
+    for sender, tip in ((ALICE, 0), (ALICE, 1), (BOB, 2), (CAROL, 9), (DAVE, 5)):
+        node.submit(encode_plain(node.make(sender=sender, **offer(tip))))
+    assert list_tips(node) == [0, 9, 5, 2, 1]
+
+
+def test_O10_high_tip_does_not_buy_priority_for_the_senders_later_transactions() -> None:
+    node = Node(evm_gas_burst=200_000, evm_gas_per_second=200_000)
+    for sender, tip in (*[(DAVE, 0)] * 3, (ALICE, 9), (ALICE, 1), (ALICE, 1), (BOB, 5), (CAROL, 4)):
+        node.submit(encode_plain(node.make(sender=sender, **offer(tip))))
+    assert list_tips(node) == [0, 0, 0, 9, 5, 4, 1, 1]
+
+
+def test_O10_congested_rollup_does_not_delay_another_rollups_transaction() -> None:
+    node = Node(evm_gas_burst=100_000, evm_gas_per_second=1_000)
+    for _ in range(50):
+        node.submit(encode_plain(node.make(**offer(9))))
+    for _ in range(10):
+        node.order()
+    assert node.lane == []
+    node.submit(encode_plain(node.make(CHAIN_B, gas=21_000)))
+    assert [result.status for result in node.order().results] == [Status.COMMIT]
+    assert node.get_account(CHAIN_B, ALICE).nonce == 1
+
+
+def test_O10_transaction_below_the_base_fee_waits_outside_the_lane_until_the_fee_falls() -> None:
+    node = Node(evm_gas_burst=100_000, evm_gas_per_second=100_000)
+    node.order(encode_plain(node.make(to=b"", data=b"\xfe", gas=1_000_000)))
+    assert node.submit(encode_plain(node.make(sender=BOB))) is None
+    while node.engine.get_base_fee(ROLLUPS[CHAIN_A]) > MIN_BASE_FEE:
+        assert node.lane == []
+        node.order(step_ms=2_000)
+    assert node.engine.height > 5
+    assert [result.status for result in node.order().results] == [Status.COMMIT]
+
+
+@pytest.mark.parametrize("is_executed", [False, True])
+def test_O10_account_that_is_or_will_be_delegated_may_have_one_pending_transaction(is_executed: bool) -> None:
+    node = Node()
+    node.submit(encode_plain(node.make(**authorize(BOB, DAVE, nonce=0))))
+    if is_executed:
+        node.order()
+    first = int(is_executed)
+    items = [encode_plain(node.make(sender=BOB, nonce=first + offset)) for offset in (1, 0, 1)]
+    assert [node.submit(item) for item in items] == [Reason.SEQUENCE_GAP, None, Reason.SEQUENCE_GAP]
+    assert node.submit(encode_plain(node.make(sender=BOB, nonce=first, **offer(1)))) is None
+    node.order()
+    node.order()
+    assert (node.mempool.size, node.mempool.evm_index.authorities) == (0, {})
+
+
+def test_O10_account_with_two_pending_transactions_cannot_be_an_authority() -> None:
+    node = Node()
+    for _ in range(2):
+        node.submit(encode_plain(node.make(sender=BOB)))
+    assert node.submit(encode_plain(node.make(**authorize(BOB, DAVE, nonce=2)))) is Reason.SEQUENCE_GAP
+
+
+def test_O10_parked_transaction_follows_an_authorization_that_used_the_missing_nonce() -> None:
+    node = Node()
+    node.submit(parked := encode_plain(node.make(sender=BOB, nonce=1)))
+    node.order(encode_plain(node.make(**authorize(BOB, DAVE, nonce=0))))
+    assert node.lane == [parked]

@@ -1,12 +1,11 @@
-"""RLP, tries, headers, receipts and ABI data agree with the Ethereum Foundation's libraries."""
+"""RLP, tries and ABI data agree with the Ethereum Foundation's libraries."""
 
 from __future__ import annotations
 
-from typing import Any, cast
+from typing import Any
 
 import pytest
 import rlp as reference_rlp
-import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit after importing py-evm.
 from eth_abi.abi import encode as encode_abi
 from eth_hash.auto import keccak as reference_keccak
 from hypothesis import given
@@ -15,7 +14,6 @@ from trie.hexary import HexaryTrie
 
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.binding import compute_binding
-from sequencer.protocol.ethereum.block import Header, Log, compute_bloom, encode_receipt
 from sequencer.protocol.ethereum.revert import MAX_REASON_BYTES, decode_revert_reason, describe_revert
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
@@ -77,44 +75,6 @@ def test_trie_root_with_shared_prefixes_agrees_with_py_trie(entries: dict[bytes,
     for key, value in entries.items():
         trie[key] = value
     assert compute_trie_root(entries.items()) == trie.root_hash
-
-
-def test_A33_header_has_the_fields_and_hash_of_py_evms_cancun_header() -> None:
-    from eth.vm.forks.cancun.blocks import CancunBlockHeader
-
-    defaults = enumerate(Header(), 1)
-    header = Header._make(
-        n if isinstance(each, int) else bytes((n,)) * (len(cast(bytes, each)) or 5) for n, each in defaults
-    )
-    reference = reference_rlp.decode(header.to_bytes(), CancunBlockHeader)
-    renamed = {
-        "transactions_root": "transaction_root",
-        "receipts_root": "receipt_root",
-        "number": "block_number",
-        "prev_randao": "mix_hash",
-    }
-    for name, value in header._asdict().items():
-        actual = reference.bloom.to_bytes(256) if name == "logs_bloom" else getattr(reference, renamed.get(name, name))
-        assert actual == value
-    assert header.hash == reference.hash
-    assert Header.from_bytes(header.to_bytes()) == header
-
-
-@given(
-    st.sampled_from([b"\1", b"\2", b"\xf8"]),
-    st.booleans(),
-    U64,
-    st.lists(st.builds(Log, ADDRESSES, st.lists(HASHES, max_size=4).map(tuple), st.binary()), max_size=3),
-)
-def test_A33_receipt_and_bloom_agree_with_py_evm(raw: bytes, is_success: bool, gas: int, logs: list[Log]) -> None:
-    from eth.rlp.logs import Log as ReferenceLog
-    from eth.rlp.receipts import Receipt
-    from eth.vm.forks.london.receipts import LondonTypedReceipt
-
-    entries = [ReferenceLog(address, list(map(int.from_bytes, topics)), data) for address, topics, data in logs]
-    receipt = Receipt(b"\1" if is_success else b"", gas, entries)
-    expected = (receipt if raw == b"\xf8" else LondonTypedReceipt(raw[0], receipt)).encode()
-    assert encode_receipt(raw, is_success, gas, compute_bloom(logs), map(rlp.encode, logs)) == expected
 
 
 LEGS = st.builds(

@@ -7,19 +7,20 @@ from random import Random
 from typing import Any
 
 import pytest
-import sequencer.vm.evm.pyevm  # noqa: F401  # It restores the recursion limit, which py_ecc raises.
 from eth_account import Account
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
 from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.transaction import (
     ACCESS_LIST,
     DYNAMIC_FEE,
     LEGACY,
     MAX_INITCODE_BYTES,
     MAX_NONCE,
+    SET_CODE,
     InvalidTransactionError,
     Transaction,
     decode_transaction,
@@ -27,7 +28,7 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, encode_evm_item
 from sequencer.protocol.items.outcome import Rejection
-from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, KEYS, EvmHarness, encode_plain, sign
+from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, KEYS, EvmHarness, authorize, encode_plain, sign
 
 CURVE_ORDER = 2**256 - 0x14551231950B75FC4402DA1732FC9BEBF
 ADDRESSES, WORDS = st.binary(min_size=20, max_size=20), st.integers(0, 2**256 - 1)
@@ -37,17 +38,20 @@ VALID = Transaction(chain_id=CHAIN_A, sender=ALICE, gas=900_000, max_fee_per_gas
 
 @st.composite
 def transactions(draw: st.DrawFn) -> Transaction:
-    kind, max_fee = draw(st.sampled_from([LEGACY, ACCESS_LIST, DYNAMIC_FEE])), draw(WORDS)
+    kind, max_fee = draw(st.sampled_from([LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE])), draw(st.integers(0, 2**96 - 1))
+    unsigned = st.builds(Authorization, WORDS, ADDRESSES, st.integers(0, 2**64 - 1), authority=st.none())
+    authorizations = st.lists(unsigned.map(lambda each: each.sign(KEYS[BOB])), min_size=1, max_size=2).map(tuple)
     chain_ids = st.integers(1, 2**64)
     return Transaction(
         type=kind,
         chain_id=draw(chain_ids | st.none() if kind == LEGACY else chain_ids),
         sender=ALICE,
         nonce=draw(st.integers(0, MAX_NONCE)),
-        max_priority_fee_per_gas=draw(st.integers(0, max_fee)) if kind == DYNAMIC_FEE else max_fee,
+        max_priority_fee_per_gas=draw(st.integers(0, max_fee)) if kind >= DYNAMIC_FEE else max_fee,
         max_fee_per_gas=max_fee,
-        gas=draw(st.integers(100_000, 2**64 - 1)),
-        to=draw(ADDRESSES | st.just(b"")),
+        gas=draw(st.integers(200_000, 2**64 - 1)),
+        to=draw(ADDRESSES if kind == SET_CODE else ADDRESSES | st.just(b"")),
+        authorizations=draw(authorizations) if kind == SET_CODE else (),
         value=draw(WORDS),
         data=draw(st.binary(max_size=300)),
         access_list=() if kind == LEGACY else tuple(draw(st.lists(st.tuples(ADDRESSES, KEY_LISTS), max_size=2))),
@@ -58,14 +62,19 @@ def sign_with_eth_account(transaction: Transaction) -> Any:
     fields: dict[str, Any] = {name: getattr(transaction, name) for name in ("nonce", "gas", "to", "value", "data")}
     if transaction.chain_id is not None:
         fields["chainId"] = transaction.chain_id
-    if transaction.type == DYNAMIC_FEE:
+    if transaction.type >= DYNAMIC_FEE:
         fields["maxPriorityFeePerGas"] = transaction.max_priority_fee_per_gas
-    fields["maxFeePerGas" if transaction.type == DYNAMIC_FEE else "gasPrice"] = transaction.max_fee_per_gas
+    fields["maxFeePerGas" if transaction.type >= DYNAMIC_FEE else "gasPrice"] = transaction.max_fee_per_gas
     if transaction.type != LEGACY:
         fields["type"] = transaction.type
         fields["accessList"] = [
             {"address": f"0x{address.hex()}", "storageKeys": [f"0x{key.hex()}" for key in keys]}
             for address, keys in transaction.access_list
+        ]
+    if transaction.authorizations:
+        fields["authorizationList"] = [
+            Account.sign_authorization({"chainId": chain_id, "address": address, "nonce": nonce}, KEYS[BOB])
+            for chain_id, address, nonce, *_ in transaction.authorizations
         ]
     return Account.sign_transaction(fields, KEYS[ALICE])
 
@@ -82,7 +91,10 @@ def test_A29_signing_and_decoding_agree_with_eth_account(transaction: Transactio
     ("fields", "message"),
     [
         ({"type": 3}, "transaction type not supported"),
-        ({"type": 4}, "transaction type not supported"),
+        ({"type": 4}, "EIP-7702 transaction with empty auth list"),
+        ({"to": b"", **authorize(BOB, ALICE, 0)}, "EIP-7702 transaction cannot be used to create contract"),
+        ({"data": b"\xff" * 100, "gas": 24_999}, "insufficient gas for floor data gas cost"),
+        ({"max_fee_per_gas": 2**96}, "max fee per gas higher than"),
         ({"gas": 20_999}, "intrinsic gas too low"),
         ({"to": b"", "data": bytes(32), "gas": 53_129}, "intrinsic gas too low"),
         ({"to": b"", "data": bytes(MAX_INITCODE_BYTES + 1)}, "max initcode size exceeded"),
@@ -104,7 +116,7 @@ def test_A29_signature_with_the_upper_s_is_rejected() -> None:
         decode_transaction(b"\2" + rlp.encode([*fields, 1 - signed.v, signed.r, CURVE_ORDER - signed.s]))
 
 
-@given(st.sampled_from([b"", b"\1", b"\2"]), st.binary(max_size=200))
+@given(st.sampled_from([b"", b"\1", b"\2", b"\4"]), st.binary(max_size=200))
 def test_A29_arbitrary_bytes_are_an_invalid_transaction(prefix: bytes, data: bytes) -> None:
     with pytest.raises(InvalidTransactionError):
         decode_transaction(prefix + data)

@@ -14,12 +14,12 @@ def generate(*entries: str) -> Parameters:
 
 
 def test_entries_change_only_the_named_parameters() -> None:
-    expected = Parameters(evm_gas_burst=5, evm_slow_precompiles=True)
-    assert generate("evm_gas_burst=5", "evm_slow_precompiles=true") == expected
+    expected = Parameters(evm_gas_burst=5, pace_ms=400)
+    assert generate("evm_gas_burst=5", "pace_ms=400") == expected
 
 
 @pytest.mark.parametrize(
-    "entry", ["gas=1", "evm_gas_burst", "evm_gas_burst=0", "evm_slow_precompiles=7", "pace_ms=59000"]
+    "entry", ["gas=1", "evm_gas_burst", "evm_gas_burst=0", "evm_max_item_gas=8000000", "pace_ms=59000"]
 )
 def test_invalid_entry_is_refused(entry: str) -> None:
     with pytest.raises(SequencerError, match="--param"):
