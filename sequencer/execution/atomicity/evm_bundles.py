@@ -125,8 +125,9 @@ class EvmRunner:
         else:
             for vm, checkpoint in checkpoints.items():
                 vm.revert(checkpoint)
-            for rollup, transaction, gas in zip(bundle.rollups, bundle.transactions, spent, strict=True):
-                self.vms[rollup].charge(transaction, gas)
+            for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
+                self.vms[rollup].charge(transaction, spent[index])
+                self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
             charged, growth = spent, _measure_growth(checkpoints)
         if growth:
             self.system.add(STATE_BYTES_KEY, growth)
@@ -151,6 +152,8 @@ class EvmRunner:
                 return LegFailure(rollup, "NONCE", path, f"nonce {transaction.nonce}", f"nonce {nonce}")
             if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
                 return LegFailure(rollup, "INSUFFICIENT", path, "success", _describe_funds(transaction, balance, cost))
+            if mailbox.open:
+                vm.inputs.messages[transaction.hash] = dict(mailbox.open)
             environment, messages = vm.get_environment(self.block), mailbox.make_transient_storage()
             execution = yield from vm.execute_transaction(transaction, environment, messages)
             executions.append(execution)

@@ -335,7 +335,7 @@ class ExecutionEngine(ExecutedState):
         sealed = {rollup: vm.sealed for rollup, vm in self._coordinator.evm.vms.items() if vm.sealed is not None}
         version = self._make_version(run, sealed)
         for rollup in sealed:
-            self.evm_histories[rollup].append(version.states[rollup])
+            self.evm_histories[rollup].append(version.states[rollup], self._coordinator.evm.vms[rollup].inputs)
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(

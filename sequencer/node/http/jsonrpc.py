@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, Literal, TypeAlias
 
 import trio
+from msgspec import Raw
 
 from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
 from sequencer.api.errors import ErrorCode, RevertError, RpcError
@@ -25,7 +26,7 @@ MAX_INLINE_ELEMENTS = 4_096
 
 Params: TypeAlias = list[Any] | dict[str, Any]
 Invoke: TypeAlias = Callable[[str, Params], Awaitable[object]]
-"""Runs a method by name, and returns its result or raises `RpcError`."""
+"""Runs a method by name, and returns its result or raises `RpcError`. A `Raw` result is already JSON."""
 
 
 class _Request(StrictStruct, frozen=True):
@@ -80,6 +81,8 @@ class JsonRpc:
             return self._reject(error, request_id) if "id" in call else None
         if "id" not in call:
             return None
+        if isinstance(result, Raw):
+            return f'{{"jsonrpc":"2.0","id":{encode_json(request_id)},"result":{str(result, "utf-8")}}}'
         encode = partial(encode_json, {"jsonrpc": "2.0", "id": request_id, "result": result})
         return await run_metered_thread(encode) if _is_large(result) else encode()
 

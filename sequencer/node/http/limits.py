@@ -71,6 +71,8 @@ class RpcLimits:
     """A soft limit of about 20 ms of work. Lists are truncated, and further calls of a batch get error -32005."""
     max_call_gas: int = 50_000_000
     """The gas of an `eth_call` or a traced call, as in geth. A higher limit in the call is lowered to this."""
+    max_trace_bytes: int = 16 << 20
+    """The size of the traces in one result, which is estimated while they are recorded (error -32005)."""
 
     def __post_init__(self) -> None:
         for name, value in asdict(self).items():

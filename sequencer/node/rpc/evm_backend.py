@@ -21,6 +21,7 @@ from sequencer.protocol.items.evm_bundle import make_evm_account
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica
+from sequencer.vm.evm.block_inputs import BlockInputs
 
 
 class NodeEvmBackend:
@@ -43,6 +44,9 @@ class NodeEvmBackend:
 
     def get_state(self, rollup: RollupId, number: int) -> StateTree | None:
         return self._replica.engine.evm_histories[rollup].get(number)
+
+    def get_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
+        return self._replica.engine.evm_histories[rollup].get_inputs(number)
 
     async def read_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]

@@ -6,7 +6,8 @@ but not yet taken in the contract's transient storage, from which `take` reads t
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import TypeAlias
 
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.hashing import keccak
@@ -17,13 +18,16 @@ MAX_MESSAGES = 16
 MAX_MESSAGE_BYTES = 4_096
 SENT_TOPIC, TAKEN_TOPIC = keccak(b"Sent(bytes32,bytes)"), keccak(b"Taken(bytes32)")
 
+Messages: TypeAlias = Mapping[bytes, tuple[int, bytes]]
+"""The sending leg and the payload of each message, by key."""
+
 
 class Mailbox:
     """The messages of one bundle."""
 
-    def __init__(self) -> None:
-        self.open: dict[bytes, tuple[int, bytes]] = {}
-        """The sending leg and the payload of each message that has not been taken, by key."""
+    def __init__(self, messages: Messages | None = None) -> None:
+        self.open = dict(messages or {})
+        """The messages that have not been taken."""
         self._sent = 0
 
     def make_transient_storage(self) -> TransientStorage:

@@ -24,6 +24,7 @@ from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.block_inputs import BlockInputs
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
 from sequencer.vm.interface import BlockContext, VMFactory
@@ -62,12 +63,13 @@ class EvmVM(JournalVM):
         """The current state, including buffered writes."""
         self.sealed: EvmBlock | None = None
         """The block that `end_block` sealed, if any."""
+        self.inputs = BlockInputs()
+        """What a replay of the open block will need."""
         self._parameters = parameters
         self._engine = engine
         self._transactions: list[IncludedTransaction] = []
         self._receipts: list[bytes] = []
         self._bloom = self._gas_used = 0
-        self._has_deposits = False
 
     @cached_property
     def _open_block(self) -> Environment:
@@ -113,7 +115,7 @@ class EvmVM(JournalVM):
         """Credit ether from the L1 without running code, as EIP-4895 does, and return the state's growth (B5)."""
         checkpoint, account = self.checkpoint(), layout.read_account(self.state, address)
         self._journal.set(layout.make_account_key(address), account._replace(balance=account.balance + wei).to_bytes())
-        self._has_deposits = True
+        self.inputs.deposits.setdefault(len(self._transactions), []).append((address, wei))
         return self.get_growth_since(checkpoint)
 
     def include(self, included: IncludedTransaction) -> Sliced[None]:
@@ -133,7 +135,7 @@ class EvmVM(JournalVM):
     def end_block(self, block: BlockContext) -> None:
         """Seal a block if the rollup has new transactions or deposits, or has been idle for `EMPTY_BLOCK_SECONDS`."""
         parent, timestamp = layout.read_head(self.state), block.time_ms // 1_000
-        if not (self._transactions or self._has_deposits) and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
+        if not (self._transactions or self.inputs.deposits) and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
             return
         self._journal.flush()
         header = Header(

@@ -7,6 +7,9 @@ fees          suggested and past fees
 submission    sends transactions and bundles, and reports on bundles
 calls         runs unsigned transactions and estimates their gas
 simulation    runs bundles without submitting them
+debug_traces  traces in geth's format
+parity_traces traces in Parity's format
+tracing       replays blocks and bounds the size of traces
 scheduling    runs the EVM in slices, within a client's CPU budget
 logs          searches for logs
 filters       polled filters, and the cursors that subscriptions share with them

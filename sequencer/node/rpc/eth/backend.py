@@ -10,6 +10,7 @@ from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.block_inputs import BlockInputs
 
 
 class EvmBackend(Protocol):
@@ -20,6 +21,9 @@ class EvmBackend(Protocol):
 
     def get_state(self, rollup: RollupId, number: int) -> StateTree | None:
         """Return the state after a block, or None if it is not retained."""
+
+    def get_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
+        """Return what a replay of a block needs, or None if its parent's state is not retained."""
 
     async def read_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]

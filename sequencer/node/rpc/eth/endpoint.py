@@ -10,12 +10,13 @@ from msgspec import Struct
 
 from sequencer import __version__
 from sequencer.api import ethereum as api
+from sequencer.api import ethereum_traces as traces
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, Method, NoParams
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
-from sequencer.node.rpc.eth import calls, fees, logs, queries, simulation, submission
+from sequencer.node.rpc.eth import calls, debug_traces, fees, logs, parity_traces, queries, simulation, submission
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.filters import FilterTable
@@ -78,6 +79,23 @@ class Endpoint:
             ("eth_getFilterChanges", api.FilterParams, filters.get_changes),
             ("eth_getFilterLogs", api.FilterParams, filters.get_logs),
             ("eth_uninstallFilter", api.FilterParams, filters.uninstall),
+            ("debug_traceTransaction", traces.DebugTransactionParams, partial(debug_traces.trace_transaction, slots)),
+            ("debug_traceBlockByNumber", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
+            ("debug_traceBlockByHash", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
+            ("debug_traceCall", traces.DebugCallParams, partial(debug_traces.trace_call, slots)),
+            ("trace_transaction", api.HashParams, partial(parity_traces.list_transaction_calls, slots)),
+            ("trace_get", traces.TraceGetParams, partial(parity_traces.get_call, slots)),
+            ("trace_block", traces.TraceBlockParams, partial(parity_traces.list_block_calls, slots)),
+            ("trace_filter", traces.TraceFilterParams, partial(parity_traces.filter_calls, slots)),
+            (
+                "trace_replayTransaction",
+                traces.ReplayTransactionParams,
+                partial(parity_traces.replay_transaction, slots),
+            ),
+            ("trace_replayBlockTransactions", traces.ReplayBlockParams, partial(parity_traces.replay_block, slots)),
+            ("trace_call", traces.TraceCallParams, partial(parity_traces.trace_call, slots)),
+            ("trace_callMany", traces.TraceCallsParams, partial(parity_traces.trace_calls, slots)),
+            ("trace_rawTransaction", traces.TraceRawParams, partial(parity_traces.trace_raw_transaction, slots)),
         )
         network_methods: list[tuple[Method[Any, Any], _Function]] = [
             (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),

@@ -61,7 +61,7 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
             result: _T = finished.args[0]
             return result
         except InvariantViolation as error:
-            raise make_error(f"invalid call: {error}") from None
+            raise make_error(f"execution failed: {error}") from None
         except BaseException as error:
             if type(error).__name__ != "PanicException":  # PyO3 does not export the class.
                 raise

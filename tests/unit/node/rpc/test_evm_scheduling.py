@@ -70,5 +70,5 @@ async def test_abandoned_call_outlasts_its_precompile_and_pays_for_it_while_othe
 
 
 async def test_transaction_that_the_engine_refuses_is_an_error_of_the_call() -> None:
-    with pytest.raises(RpcError, match="invalid call"):
+    with pytest.raises(RpcError, match="the EVM refused"):
         await run_sliced(start(Transaction(to=bytes(20), gas=21_000, value=1)))

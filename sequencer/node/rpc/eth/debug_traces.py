@@ -1,0 +1,82 @@
+"""geth's `debug_trace` methods."""
+
+from __future__ import annotations
+
+from msgspec import Raw
+
+from sequencer.api import ethereum_traces as api
+from sequencer.api.encoding import encode_json, to_hex
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.eth.calls import open_state
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.parity_traces import locate_calls
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing import (
+    NOT_RUN,
+    UNDONE,
+    Recorder,
+    TransactionTrace,
+    encode,
+    require_block,
+    set_members,
+)
+from sequencer.protocol.errors import DecodeError
+from sequencer.vm.evm.execution import Tracer
+
+TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noopTracer")
+"""The engine has further tracers, but cannot bound the size of what they record."""
+
+
+async def trace_transaction(slots: ExecutionSlots, chain: Chain, params: api.DebugTransactionParams) -> Raw:
+    """Return the trace of an included transaction."""
+    options = params.options or api.TraceOptions()
+    async with slots.hold():
+        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, options))
+        if trace is None:
+            raise make_error(f"transaction {to_hex(params.hash)} not found")
+        if trace.json is None:
+            raise make_error(NOT_RUN)
+        return await run_metered_thread(lambda: _format(trace, options))
+
+
+async def trace_block(slots: ExecutionSlots, chain: Chain, params: api.DebugBlockParams) -> Raw:
+    """Return the hash of each transaction in a block, with its trace or the reason why it has none."""
+    options = params.options or api.TraceOptions()
+
+    def describe(trace: TransactionTrace) -> object:
+        return {"txHash": trace.hash, **({"result": _format(trace, options)} if trace.json else {"error": NOT_RUN})}
+
+    async with slots.hold():
+        tracer = _make_tracer(chain, options)
+        traces = await Recorder(chain).trace_block(await require_block(chain, params.block), tracer)
+        return await run_metered_thread(lambda: encode(list(map(describe, traces))))
+
+
+async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.DebugCallParams) -> Raw:
+    """Return the trace of what `eth_call` would run."""
+    options = params.options or api.CallTraceOptions()
+    if options.block_overrides or options.tx_index is not None:
+        raise DecodeError("$.options", "blockOverrides and txIndex are not supported; omit them")
+    async with slots.hold():
+        state = await open_state(chain, params.block, options.state_overrides)
+        transaction = state.read(params.transaction, chain.limits.max_call_gas)
+        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options)))
+
+
+def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:
+    if options.tracer and options.tracer not in TRACERS:
+        raise DecodeError("$.options.tracer", f"must be one of {', '.join(TRACERS)}, or be omitted to list opcodes")
+    common = api.TraceOptions(*(getattr(options, name) for name in api.TraceOptions.__struct_fields__))
+    return Tracer(False, encode_json(common), chain.limits.max_trace_bytes)
+
+
+def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:
+    """Add what the engine cannot know: the transaction's position, and whether its bundle aborted."""
+    assert trace.json is not None
+    if options.tracer == "flatCallTracer":
+        return encode(locate_calls(trace, trace.json))
+    if trace.is_undone and options.tracer == "callTracer":
+        return set_members(trace.json, {"error": UNDONE})
+    if trace.is_undone and not options.tracer:
+        return set_members(trace.json, {"failed": True})
+    return Raw(trace.json)

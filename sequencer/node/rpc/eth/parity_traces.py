@@ -1,0 +1,213 @@
+"""Parity's `trace_` methods. They list a transaction's calls, creations and self-destructs, here all called *calls*."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import msgspec
+from msgspec import Raw, Struct, field
+
+from sequencer.api import ethereum_traces as api
+from sequencer.api.encoding import encode_json, to_hex
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import HashParams
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.rpc.eth.calls import open_state
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing import (
+    UNDONE,
+    Recorder,
+    TransactionTrace,
+    encode,
+    require_block,
+    set_members,
+    split_array,
+    split_object,
+)
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import InvalidTransactionError, decode_transaction
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.vm.evm.execution import Tracer
+
+MAX_FILTER_BLOCKS = 256
+_CALLS: api.TraceTypes = frozenset(["trace"])
+_NO_TRACE: dict[str, object] = {"output": "0x", "stateDiff": None, "trace": [], "vmTrace": None}
+
+
+class _Addresses(Struct, rename="camel"):
+    """The addresses in the `action` or the `result` of a call."""
+
+    sender: str | None = field(default=None, name="from")
+    to: str | None = None
+    address: str | None = None
+    """The contract that was created or that destroyed itself."""
+    refund_address: str | None = None
+
+
+class _Call(Struct, rename="camel"):
+    """The fields by which a client selects a call."""
+
+    action: _Addresses
+    trace_address: tuple[int, ...]
+    result: _Addresses | None = None
+
+    @property
+    def sender(self) -> bytes:
+        return bytes.fromhex((self.action.sender or self.action.address or "")[2:])
+
+    @property
+    def recipient(self) -> bytes:
+        created = self.result.address if self.result else None
+        return bytes.fromhex((self.action.to or self.action.refund_address or created or "")[2:])
+
+
+_decode_call = msgspec.json.Decoder(_Call).decode
+
+
+async def list_transaction_calls(slots: ExecutionSlots, chain: Chain, params: HashParams) -> Raw | None:
+    """Return the calls of an included transaction."""
+    async with slots.hold():
+        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
+        return None if trace is None else await run_metered_thread(lambda: encode(_list_calls([trace])))
+
+
+async def get_call(slots: ExecutionSlots, chain: Chain, params: api.TraceGetParams) -> Raw | None:
+    """Return one call of an included transaction."""
+
+    def find(trace: TransactionTrace) -> Raw | None:
+        return next((call for call in _list_calls([trace]) if _decode_call(call).trace_address == params.indices), None)
+
+    async with slots.hold():
+        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
+        return None if trace is None else await run_metered_thread(partial(find, trace))
+
+
+async def list_block_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceBlockParams) -> Raw | None:
+    """Return the calls of all transactions in a block."""
+    async with slots.hold():
+        if (block := await chain.get_block(params.block)) is None:
+            return None
+        traces = await Recorder(chain).trace_block(block, _make_tracer(chain, _CALLS))
+        return await run_metered_thread(lambda: encode(_list_calls(traces)))
+
+
+async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFilterParams) -> Raw:
+    """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
+    criteria, tracer = params.filter, _make_tracer(chain, _CALLS)
+    first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
+    if first > last:
+        raise DecodeError("$.filter.fromBlock", "must not be after toBlock")
+    if last - first >= MAX_FILTER_BLOCKS:
+        message = f"block range too large; trace_filter spans at most {MAX_FILTER_BLOCKS} blocks"
+        raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
+    found, result, skip = list[Raw](), Recorder(chain), criteria.after or 0
+    async with slots.hold():
+        for number in range(first, last + 1):
+            await cpu_checkpoint()
+            if len(found) == criteria.count:
+                break
+            if traces := await Recorder(chain).trace_block(await require_block(chain, number), tracer):
+                matches = await run_metered_thread(partial(_select_calls, traces, criteria))
+                page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
+                result.count(sum(map(len, page)))
+                found, skip = found + page, max(0, skip - len(matches))
+    return encode(found)
+
+
+async def replay_transaction(slots: ExecutionSlots, chain: Chain, params: api.ReplayTransactionParams) -> Raw:
+    """Return the requested parts of an included transaction's trace."""
+    async with slots.hold():
+        trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
+        if trace is None:
+            raise make_error(f"transaction {to_hex(params.hash)} not found")
+        return await run_metered_thread(lambda: _format_replay(trace))
+
+
+async def replay_block(slots: ExecutionSlots, chain: Chain, params: api.ReplayBlockParams) -> Raw | None:
+    """Return the requested parts of the trace of each transaction in a block."""
+    async with slots.hold():
+        if (block := await chain.get_block(params.block)) is None:
+            return None
+        traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
+        return await run_metered_thread(lambda: encode(list(map(_format_replay, traces))))
+
+
+async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.TraceCallParams) -> Raw:
+    """Return the trace of what `eth_call` would run."""
+    async with slots.hold():
+        state = await open_state(chain, params.block, params.overrides)
+        transaction = state.read(params.transaction, chain.limits.max_call_gas)
+        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types)))
+
+
+async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCallsParams) -> Raw:
+    """Return the traces of calls that build on each other."""
+    async with slots.hold():
+        state, recorder, traces = await open_state(chain, params.block), Recorder(chain), []
+        for index, (call, types) in enumerate(params.calls):
+            transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
+            traces.append(Raw(await recorder.trace_call(state, transaction, _make_tracer(chain, types))))
+        return encode(traces)
+
+
+async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api.TraceRawParams) -> Raw:
+    """Return the trace of a signed transaction, which by default runs in the next block, without sending it."""
+    if len(params.data) > MAX_ITEM_BYTES:
+        raise make_error(f"oversized data: transaction size {len(params.data)}, limit {MAX_ITEM_BYTES}")
+    try:
+        transaction = decode_transaction(params.data)
+    except InvalidTransactionError as error:
+        raise make_error(str(error)) from None
+    if transaction.gas > (cap := chain.limits.max_call_gas):
+        raise make_error(f"transaction gas limit too high (cap: {cap}, tx: {transaction.gas})")
+    async with slots.hold():
+        state = await open_state(chain, "pending" if params.block is None else params.block)
+        if transaction.nonce != (nonce := read_account(state.vm.state, transaction.sender).nonce):
+            problem = "nonce too low" if transaction.nonce < nonce else "nonce too high"
+            raise make_error(f"{problem}: next nonce {nonce}, tx nonce {transaction.nonce}")
+        state.check(transaction, transaction.gas)
+        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types)))
+
+
+def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
+    """Return each element of a JSON array of calls with the position of its transaction."""
+    position = {
+        "blockHash": to_hex(trace.block.hash),
+        "blockNumber": trace.block.header.number,
+        "transactionHash": trace.hash,
+        "transactionPosition": trace.position,
+    }
+    return [set_members(call, position) for call in _split_calls(trace, calls)]
+
+
+def _make_tracer(chain: Chain, types: api.TraceTypes) -> Tracer:
+    return Tracer(True, encode_json(sorted(types)), chain.limits.max_trace_bytes)
+
+
+def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
+    parts = split_array(calls)
+    if trace.is_undone and parts:
+        parts[0] = set_members(parts[0], {"error": UNDONE})
+    return parts
+
+
+def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
+    return [call for each in traces if each.json for call in locate_calls(each, split_object(each.json)["trace"])]
+
+
+def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria) -> list[Raw]:
+    def is_match(call: _Call) -> bool:
+        pairs = (call.sender, criteria.from_address), (call.recipient, criteria.to_address)
+        results = [address in wanted for address, wanted in pairs if wanted]
+        return any(results) if results and criteria.mode == "union" else all(results)
+
+    return [call for call in _list_calls(traces) if is_match(_decode_call(call))]
+
+
+def _format_replay(trace: TransactionTrace) -> Raw:
+    if trace.json is None:
+        return encode(_NO_TRACE | {"transactionHash": trace.hash})
+    parts = split_object(trace.json)
+    return encode({**parts, "trace": _split_calls(trace, parts["trace"]), "transactionHash": trace.hash})

@@ -1,0 +1,103 @@
+"""A replay from the parent's state and the recorded inputs gives the block that was sealed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.execution.engine import evm_history
+from sequencer.execution.engine.evm_history import EvmHistory
+from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.state import list_account_entries
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.inbox import Deposit
+from sequencer.sdk.abi import encode_call
+from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.vm.evm.block_inputs import BlockInputs
+from sequencer.vm.evm.engine import Engine
+from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
+from sequencer.vm.evm.replay import Replay
+from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.interface import BlockContext
+from tests.support.core.claims import ClaimsHarness
+from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
+
+PROBE, REVERTER = (0xC0DE).to_bytes(20), (0xDEAD).to_bytes(20)
+CONTRACTS = {PROBE: bytes.fromhex("475f55"), REVERTER: bytes.fromhex("5f5ffd")}
+"""The probe stores its own balance, so that its gas depends on deposits and on its earlier calls."""
+ROLLUP = ROLLUPS[CHAIN_A]
+
+
+@pytest.fixture(scope="module")
+def chain() -> ClaimsHarness:
+    """Return a chain whose latest block on evm-a needs every kind of input."""
+    state = make_evm_state(has_public_keys=False)
+    for address, code in CONTRACTS.items():
+        state.update(list_account_entries(address, code=code))
+    base, entries = add_l1(make_evm_genesis()), tuple(sorted(state.items()))
+    rollups = tuple(replace(each, state=entries) if each.is_embedded_evm else each for each in base.rollups)
+    genesis = replace(base, rollups=rollups)
+    chain, wallet = ClaimsHarness(genesis), EvmHarness(genesis)
+    chain.enter(*(Deposit(L1_SENDER, rollup, ALICE.rjust(32, b"\0"), 10**9) for rollup in ROLLUPS.values()))
+
+    def pass_message() -> list[Transaction]:
+        send = encode_call("send(uint256,address,bytes32,bytes)", CHAIN_A, ALICE, bytes(32), b"hello")
+        take = encode_call("take(uint256,address,bytes32)", CHAIN_B, ALICE, bytes(32))
+        return [wallet.make(CHAIN_B, to=MAILBOX_ADDRESS, data=send), wallet.make(to=MAILBOX_ADDRESS, data=take)]
+
+    deposit = Deposit(L1_SENDER, ROLLUP, PROBE.rjust(32, b"\0"), 5)
+    results = chain.run_bytes(
+        encode_plain(wallet.make(to=PROBE)),
+        certify_segment(genesis, make_next_segment(chain.engine, deposit)),
+        wallet.encode_bundle(
+            wallet.make(to=PROBE), wallet.make(to=PROBE), wallet.make(CHAIN_B, to=REVERTER), wallet.make(to=PROBE)
+        ),
+        wallet.encode_bundle(wallet.make(to=PROBE), *pass_message(), wallet.make(to=REVERTER)),
+        wallet.encode_bundle(*pass_message()),
+        encode_plain(wallet.make(to=REVERTER)),
+        encode_plain(wallet.make(to=PROBE)),
+    )
+    assert [result == "COMMIT" for result in results] == [True, True, True, False, False, True, False, True]
+    return chain
+
+
+def replay(chain: ClaimsHarness, **changes: dict[object, object]) -> tuple[EvmBlock, EvmBlock | None, list[bool]]:
+    """Return the latest block, the block that its replay seals, and which of the transactions ran."""
+    block = next(each for each in chain.blocks[-1].evm_blocks if each.rollup == ROLLUP)
+    history = chain.engine.evm_histories[ROLLUP]
+    state, inputs = history.get(block.header.number - 1), history.get_inputs(block.header.number)
+    assert state is not None
+    assert inputs is not None
+    vm = EvmVM(chain.genesis.get_rollup(ROLLUP), chain.genesis.parameters, Engine(), state)
+    run, has_run = Replay(vm, block, replace(inputs, **changes)), []  # type: ignore[arg-type]
+    for included in block.transactions:
+        has_run.append(run_to_end(run.run_next()) is not None)
+        run_to_end(vm.include(included))
+    vm.end_block(BlockContext(0, 1_000 * block.header.timestamp))
+    return block, vm.sealed, has_run
+
+
+def test_replay_reproduces_a_block_with_deposits_messages_and_aborts(chain: ClaimsHarness) -> None:
+    block, replayed, has_run = replay(chain)
+    assert replayed == block
+    assert has_run == [True] * 3 + [False] + [True] * 6
+
+
+@pytest.mark.parametrize("missing", ["deposits", "messages", "aborted"])
+def test_replay_without_one_kind_of_input_notices_the_wrong_gas(chain: ClaimsHarness, missing: str) -> None:
+    with pytest.raises(InvariantViolation, match="replays with"):
+        replay(chain, **{missing: {}})
+
+
+def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_state() -> None:
+    state = EvmHarness().engine.get_state(ROLLUP)
+    history, large = EvmHistory(state), BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
+    for _ in range(20):
+        history.append(state, large)
+
+    assert history.numbers == range(11, 21)
+    assert [history.get_inputs(number) for number in (11, 12, 20, 21)] == [None, large, large, None]
