@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,19 +32,24 @@ class Anvil(NamedTuple):
     """It is also the id of the process group."""
 
 
+def run_l1_anvil(state: Path | None = None, port: int | None = None) -> AbstractContextManager[Anvil]:
+    """Run anvil as an L1, as `run_anvil` does. It loads the file `state` if it exists, and saves it on exit."""
+    options = ["--hardfork", "prague", "--block-time", str(BLOCK_SECONDS), "--slots-in-an-epoch", "1"]
+    options += ["--prune-history", str(KEPT_STATES), *(["--state", str(state)] if state else [])]
+    return run_anvil(options, port)
+
+
 @contextmanager
-def run_l1_anvil(state: Path | None = None, port: int | None = None) -> Iterator[Anvil]:
-    """Run anvil, on `port` if that is free. It loads the file `state` if it exists, and saves it on exit.
+def run_anvil(options: Sequence[str], port: int | None = None) -> Iterator[Anvil]:
+    """Run anvil with these options, on `port` if that is free.
 
     Raises:
         LocalError: anvil is not installed or failed to start.
     """
     if port is None or not is_port_free(port):
         port = find_free_addresses(1)[0].port
-    options = ["--host", HOST, "--port", str(port), "--quiet", "--threads", "1", "--hardfork", "prague"]
-    options += ["--block-time", str(BLOCK_SECONDS), "--slots-in-an-epoch", "1", "--prune-history", str(KEPT_STATES)]
-    options += ["--state", str(state)] if state else []
-    anvil = AnvilProcess(options, grace_seconds=STOP_TIMEOUT_SECONDS)
+    common = ["--host", HOST, "--port", str(port), "--quiet", "--threads", "1"]
+    anvil = AnvilProcess([*common, *options], grace_seconds=STOP_TIMEOUT_SECONDS)
     try:
         _wait_until_listening(anvil, port)
         yield Anvil(f"http://{HOST}:{port}", anvil.process.pid)

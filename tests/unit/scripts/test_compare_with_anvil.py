@@ -1,0 +1,44 @@
+"""Random programs behave as they do on anvil, and the comparison notices when they do not."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from scripts import compare_with_anvil
+from scripts.compare_with_anvil import PRECOMPILES, compare
+from sequencer.protocol.ethereum.transaction import Fork
+from sequencer.vm.evm.engine import Engine
+from tests.support.tools import TOOL_PATH, needs_foundry
+
+pytestmark = [pytest.mark.slow, needs_foundry]
+
+
+@pytest.fixture(autouse=True)
+def _anvil_on_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", TOOL_PATH)
+
+
+def test_A33_random_programs_agree_with_anvil_and_use_every_feature() -> None:
+    differences, features = compare(range(200))
+
+    assert differences == {}
+    kinds = [
+        "CALL",
+        "CALLCODE",
+        "DELEGATECALL",
+        "STATICCALL",
+        "CREATE",
+        "CREATE2",
+        "SELFDESTRUCT",
+        "depth of 3 or more",
+    ]
+    results = ["success", "failure", "revert", "halt", "logs", "storage", "CLZ"]
+    assert features.keys() == {*kinds, *results, *(f"precompile {address:#05x}" for address in PRECOMPILES)}
+
+
+def test_engine_with_the_rules_of_cancun_differs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(compare_with_anvil, "Engine", partial(Engine, Fork.CANCUN))
+    differences, _ = compare(range(20))
+    assert differences
