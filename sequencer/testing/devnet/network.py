@@ -52,6 +52,8 @@ CLIENT_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
+DEVNET_GAS_PER_SECOND = 100_000_000
+"""The gas rate and burst of each EVM rollup on a devnet. Hostile code runs more slowly, so `init` keeps a lower one."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
@@ -72,7 +74,7 @@ class DevnetConfig:
     parameters: tuple[str, ...] = ()
     """The `--param` entries, each `NAME=VALUE`."""
     has_public_keys: bool = True
-    """Whether EVM rollups fund anvil's accounts, whose keys everyone knows."""
+    """Whether this is a devnet, whose EVM rollups fund anvil's well-known accounts and have a larger gas budget."""
     l1: str | None = None
     """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
     freeze_delay: int | None = None
@@ -121,6 +123,8 @@ def generate_network(
     parameters = _scale_timing(config.validators)
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
+    if config.has_public_keys:
+        parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
     genesis = Genesis(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from sequencer.protocol.errors import SequencerError
@@ -14,13 +16,15 @@ def generate(*entries: str) -> Parameters:
 
 
 def test_entries_change_only_the_named_parameters() -> None:
-    expected = Parameters(evm_gas_burst=5, pace_ms=400)
-    assert generate("evm_gas_burst=5", "pace_ms=400") == expected
+    assert generate("evm_gas_burst=5", "fee_base=7") == replace(generate(), evm_gas_burst=5, fee_base=7)
 
 
-@pytest.mark.parametrize(
-    "entry", ["gas=1", "evm_gas_burst", "evm_gas_burst=0", "evm_max_item_gas=8000000", "pace_ms=59000"]
-)
+def test_only_a_devnet_has_the_larger_gas_budget() -> None:
+    assert generate() == Parameters(evm_gas_per_second=100_000_000, evm_gas_burst=100_000_000)
+    assert generate_network(DevnetConfig(1, "alpha", 1, has_public_keys=False)).genesis.parameters == Parameters()
+
+
+@pytest.mark.parametrize("entry", ["gas=1", "evm_gas_burst", "evm_gas_burst=0", "fee_base=true", "pace_ms=59000"])
 def test_invalid_entry_is_refused(entry: str) -> None:
     with pytest.raises(SequencerError, match="--param"):
         generate(entry)
