@@ -15,8 +15,7 @@ from rlp.sedes import BigEndianInt, Binary, CountableList, List
 from sequencer_spec.encoding import U64, U64_MAX, DecodeError, Range, require
 from sequencer_spec.types.primitives import Digest
 
-BASE_FEE = 10**9
-MAX_ITEM_GAS = 8_000_000
+MIN_BASE_FEE = 10**9
 MARKER_ADDRESS = (0xB0D1).to_bytes(20)
 PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
@@ -25,30 +24,61 @@ _UNSIGNED_FIELDS = {
     0: ("nonce", "max_fee", "gas", "to", "value", "data"),
     1: ("chain_id", "nonce", "max_fee", "gas", "to", "value", "data", "access_list"),
     2: ("chain_id", "nonce", "priority_fee", "max_fee", "gas", "to", "value", "data", "access_list"),
+    4: ("chain_id", "nonce", "priority_fee", "max_fee", "gas", "to", "value", "data", "access_list", "authorizations"),
 }
 """The RLP elements that precede v, r and s, by transaction type."""
 _SEDES = {
     "to": Binary.fixed_length(20, allow_empty=True),
     "data": Binary(),
     "access_list": CountableList(List([Binary.fixed_length(20), CountableList(Binary.fixed_length(32))])),
+    "authorizations": CountableList(List([BigEndianInt(), Binary.fixed_length(20), *[BigEndianInt()] * 4])),
 }
 """The fields that are not integers."""
 
 
+class Authorization(NamedTuple):
+    """An account's permission to make its code a delegation to `address` (EIP-7702). Chain id 0 is any chain."""
+
+    chain_id: int
+    address: bytes
+    nonce: int
+    y_parity: int = 0
+    r: int = 0
+    s: int = 0
+
+    @property
+    def signing_hash(self) -> Digest:
+        return keccak(b"\5" + rlp.encode([self.chain_id, self.address, self.nonce]))
+
+    @property
+    def is_in_range(self) -> bool:
+        return max(self.chain_id, self.r, self.s) < 2**256 and self.nonce <= U64_MAX and self.y_parity < 2**8
+
+    @property
+    def authority(self) -> bytes | None:
+        """The signer, or None if the signature is invalid."""
+        return _recover(self.signing_hash, self.y_parity, self.r, self.s)
+
+    def sign(self, private_key: bytes) -> "Authorization":
+        y_parity, r, s = PrivateKey(private_key).sign_msg_hash(self.signing_hash).vrs
+        return self._replace(y_parity=y_parity, r=r, s=s)
+
+
 @dataclass(frozen=True)
 class Transaction:
-    """A transaction of type 0, 1 or 2. For types 0 and 1, both fees are the gas price."""
+    """A transaction of type 0, 1, 2 or 4. For types 0 and 1, both fees are the gas price."""
 
     type: int = 2
     chain_id: int | None = None
     nonce: int = 0
     priority_fee: int = 0
-    max_fee: int = BASE_FEE
+    max_fee: int = MIN_BASE_FEE
     gas: int = 21_000
     to: bytes = b""
     value: int = 0
     data: bytes = b""
     access_list: tuple[tuple[bytes, tuple[bytes, ...]], ...] = ()
+    authorizations: tuple[Authorization, ...] = ()
     v: int = 0
     r: int = 0
     s: int = 0
@@ -80,7 +110,16 @@ class Transaction:
         calldata = sum(16 if byte else 4 for byte in self.data)
         access_list = sum(2_400 + 1_900 * len(keys) for _, keys in self.access_list)
         creation = 0 if self.to else 32_000 + 2 * ((len(self.data) + 31) // 32)
-        return 21_000 + calldata + access_list + creation
+        return 21_000 + calldata + access_list + creation + 25_000 * len(self.authorizations)
+
+    @property
+    def floor_gas(self) -> int:
+        """The least gas that a transaction with this calldata pays for (EIP-7623)."""
+        return 21_000 + sum(40 if byte else 10 for byte in self.data)
+
+    @property
+    def min_gas(self) -> int:
+        return max(self.intrinsic_gas, self.floor_gas)
 
     @property
     def markers(self) -> list[tuple[bytes, ...]]:
@@ -108,9 +147,12 @@ def sign_transaction(transaction: Transaction, private_key: bytes) -> Transactio
     return replace(transaction, v=parity + transaction.v_offset, r=r, s=s, sender=get_address(private_key))
 
 
-def decode_transaction(raw: bytes) -> Transaction:
-    """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29."""
-    kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2") else (0, raw)
+def decode_transaction(raw: bytes, is_osaka: bool = True) -> Transaction:
+    """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29.
+
+    Client rollups omit the checks that are specific to Osaka (A36).
+    """
+    kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2", b"\4") else (0, raw)
     names = (*_UNSIGNED_FIELDS[kind], "v", "r", "s")
     try:
         values = rlp.decode(body, List([_SEDES.get(name, BigEndianInt()) for name in names]))
@@ -118,6 +160,7 @@ def decode_transaction(raw: bytes) -> Transaction:
         raise DecodeError("not the RLP of a transaction") from error
     fields: dict[str, Any] = dict(zip(names, values, strict=True))
     fields.setdefault("priority_fee", fields["max_fee"])
+    fields["authorizations"] = tuple(Authorization(*each) for each in fields.get("authorizations", ()))
     if kind == 0 and fields["v"] >= 35:
         fields["chain_id"] = (fields["v"] - 35) // 2
     transaction = Transaction(kind, **fields)
@@ -128,19 +171,26 @@ def decode_transaction(raw: bytes) -> Transaction:
         (transaction.priority_fee <= transaction.max_fee, "the priority fee exceeds the maximum fee"),
         (transaction.nonce < U64_MAX, "the nonce is too large"),
         (transaction.intrinsic_gas <= transaction.gas <= U64_MAX, "the gas limit is out of range"),
+        (all(each.is_in_range for each in transaction.authorizations), "an authorization is out of range"),
+        (kind != 4 or (is_osaka and transaction.to and transaction.authorizations), "type 4 is not valid here"),
+        (not is_osaka or transaction.floor_gas <= transaction.gas, "the gas limit is below the floor"),
+        (not is_osaka or transaction.max_fee < 2**96, "the maximum fee is too large"),
     ):
         require(condition, requirement, DecodeError)
-    return replace(transaction, sender=_recover_sender(transaction))
+    sender = _recover(transaction.signing_hash, transaction.v - transaction.v_offset, transaction.r, transaction.s)
+    if sender is None:
+        raise DecodeError("the signature is invalid")
+    return replace(transaction, sender=sender)
 
 
-def _recover_sender(transaction: Transaction) -> bytes:
-    parity, r, s = transaction.v - transaction.v_offset, transaction.r, transaction.s
-    require(parity in (0, 1) and 0 < r < CURVE_ORDER and 0 < s <= CURVE_ORDER // 2, "v, r or s (EIP-2)", DecodeError)
+def _recover(digest: Digest, parity: int, r: int, s: int) -> bytes | None:
+    """Return the address of the signer, or None if the signature is invalid or has a high s (EIP-2)."""
+    if parity not in (0, 1) or not 0 < r < CURVE_ORDER or not 0 < s <= CURVE_ORDER // 2:
+        return None
     try:
-        public_key = Signature(vrs=(parity, r, s)).recover_public_key_from_msg_hash(transaction.signing_hash)
-    except BadSignature as error:
-        raise DecodeError("the signature matches no public key") from error
-    return public_key.to_canonical_address()
+        return Signature(vrs=(parity, r, s)).recover_public_key_from_msg_hash(digest).to_canonical_address()
+    except BadSignature:
+        return None
 
 
 class EvmCondition(NamedTuple):

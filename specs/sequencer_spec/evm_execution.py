@@ -1,18 +1,21 @@
-"""Admission, outcomes, the gas budget and block sealing on embedded EVM rollups (evm.md, A31-A34).
+"""Admission, outcomes, gas budgets, base fees and blocks on embedded EVM rollups (evm.md, A31-A34 and A42).
 
 The EVM itself is specified by ethereum/execution-specs. This module therefore runs only transfers to accounts without
-code, which spend exactly their intrinsic gas and cannot revert.
+code, which spend exactly their minimum gas and cannot revert.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
+from hashlib import sha256
 from typing import NamedTuple
 
 import rlp
 from eth_hash.auto import keccak
 from trie.hexary import HexaryTrie
 
-from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmCondition, Transaction
+from sequencer_spec.encoding import U64_MAX
+from sequencer_spec.ethereum import MIN_BASE_FEE, Authorization, EvmCondition, Transaction
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, FeeAccounts
 from sequencer_spec.state_tree import compute_state_root
@@ -20,10 +23,14 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, FORCED_ONLY_ADDRESS, MAX_FORCED_GAS, MAX_FORCED_ITEMS, ListedEntry
 from sequencer_spec.types.item import CheckedItem, EvmBundle
 from sequencer_spec.types.outcome import Reason, Status
+from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
 
 COINBASE = bytes(20)
 EMPTY_CODE_HASH = keccak(b"")
+DELEGATION_PREFIX = b"\xef\x01\x00"
+PRECOMPILES = (*range(0x01, 0x12), 0x100)
+ENCRYPTED_BUDGET = 0
 
 
 class Account(NamedTuple):
@@ -46,7 +53,7 @@ def compute_trie_root(values: Iterable[bytes]) -> Digest:
 
 
 class Header(NamedTuple):
-    """A Cancun header, with the constant fields of A33 as defaults."""
+    """An Osaka header, with the constant fields of A33 as defaults."""
 
     parent_hash: Digest = bytes(32)
     uncles_hash: Digest = keccak(rlp.encode([]))
@@ -63,37 +70,77 @@ class Header(NamedTuple):
     extra_data: bytes = b""
     prev_randao: bytes = bytes(32)
     nonce: bytes = bytes(8)
-    base_fee: int = BASE_FEE
+    base_fee: int = MIN_BASE_FEE
     withdrawals_root: Digest = compute_trie_root([])
     blob_gas_used: int = 0
     excess_blob_gas: int = 0
     parent_beacon_root: Digest = bytes(32)
+    requests_hash: Digest = sha256(b"").digest()
 
     @property
     def hash(self) -> Digest:
         return keccak(rlp.encode(self))
 
+    @property
+    def excess(self) -> int:
+        """A42."""
+        return int.from_bytes(self.extra_data) if self.number > 0 else 0
+
+
+def compute_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> int:
+    """Return the excess of the block after `parent` (A42)."""
+    target = -(-parameters.evm_gas_per_second // 2)
+    excess = parent.excess + gas_used - target * (timestamp - parent.timestamp)
+    return min(max(0, excess), parameters.evm_gas_burst + 353 * target)
+
+
+def compute_base_fee(parent: Header, parameters: Parameters) -> int:
+    """Return the base fee of the block after `parent` (A42)."""
+    target = -(-parameters.evm_gas_per_second // 2)
+    return fake_exponential(MIN_BASE_FEE, max(0, parent.excess - parameters.evm_gas_burst - target), 16 * target)
+
+
+def fake_exponential(factor: int, numerator: int, denominator: int) -> int:
+    """Approximate factor × e^(numerator / denominator) as EIP-4844 defines it."""
+    terms = [factor * denominator]
+    while terms[-1] > 0:
+        terms.append(terms[-1] * numerator // (denominator * len(terms)))
+    return sum(terms) // denominator
+
+
+class Receipt(NamedTuple):
+    """A transaction in a block, with the gas that its sender paid for."""
+
+    transaction: Transaction
+    is_success: bool
+    gas_used: int
+
 
 @dataclass(frozen=True)
 class SealedBlock:
-    """A header, and each transaction with whether it succeeded."""
+    """A header and the receipts of its transactions."""
 
     header: Header
-    transactions: tuple[tuple[Transaction, bool], ...]
+    receipts: tuple[Receipt, ...]
 
 
 class EvmRollup:
     """The state of one rollup, and the transactions of the block that it will seal next."""
 
     def __init__(self, rollup: Rollup, genesis: Genesis) -> None:
-        self.name = rollup.name
+        self.name, self.chain_id, self.parameters = rollup.name, rollup.chain_id, genesis.parameters
         self.state: dict[str, StateValue] = dict(rollup.state)
-        self.included: list[tuple[Transaction, bool]] = []
-        self.gas_limit = genesis.parameters.evm_gas_burst + MAX_ITEM_GAS
+        self.included: list[Receipt] = []
+        self.gas_limit = 2 * (self.parameters.evm_gas_burst + self.parameters.evm_max_item_gas)
         self.gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS * (genesis.l1 is not None)
         self.has_deposits = False
         extra_data = genesis.chain_id[:24] + rollup.chain_id.to_bytes(8)
         self._append(Header(timestamp=genesis.time_ms // 1_000, extra_data=extra_data))
+
+    @property
+    def base_fee(self) -> int:
+        """The base fee of the block that the rollup will seal next."""
+        return compute_base_fee(self.head, self.parameters)
 
     def read(self, key: str) -> bytes:
         value = self.state.get(key)
@@ -111,19 +158,43 @@ class EvmRollup:
         if account == Account():
             del self.state[key]
 
-    def charge(self, leg: Transaction) -> None:
-        """Consume the nonce, burn the base fee and pay the priority fee (A32)."""
-        priority_fee = min(leg.priority_fee, leg.max_fee - BASE_FEE)
-        self.credit(leg.sender, -leg.intrinsic_gas * (BASE_FEE + priority_fee), nonces=1)
-        self.credit(COINBASE, leg.intrinsic_gas * priority_fee)
+    def can_send(self, address: bytes) -> bool:
+        """Return whether an account has no code (EIP-3607), or only a delegation (EIP-7702)."""
+        code = self.read(f"c/{self.get_account(address).code_hash.hex()}/0")
+        return not code or (len(code) == 23 and code.startswith(DELEGATION_PREFIX))
 
-    def transfer(self, leg: Transaction) -> None:
-        """Run a leg whose sender can afford it."""
-        if int.from_bytes(leg.to) <= 0x0A or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH:
+    def pay(self, leg: Transaction, gas: int) -> None:
+        """Burn the base fee and pay the priority fee (A32). A forced transaction may offer less than both (B8)."""
+        burned = min(self.base_fee, leg.max_fee)
+        priority_fee = min(leg.priority_fee, leg.max_fee - burned)
+        self.credit(leg.sender, -gas * (burned + priority_fee))
+        self.credit(COINBASE, gas * priority_fee)
+
+    def transfer(self, leg: Transaction) -> int:
+        """Run a leg whose sender can afford it, and return the gas that it pays for."""
+        self.credit(leg.sender, 0, nonces=1)
+        refund = sum(self._delegate(each) for each in leg.authorizations)
+        if not leg.to or int.from_bytes(leg.to) in PRECOMPILES or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH:
             raise NotImplementedError("the transaction needs an EVM interpreter")
-        self.charge(leg)
+        gas = max(leg.intrinsic_gas - min(refund, leg.intrinsic_gas // 5), leg.floor_gas)
+        self.pay(leg, gas)
         self.credit(leg.sender, -leg.value)
         self.credit(leg.to, leg.value)
+        return gas
+
+    def _delegate(self, authorization: Authorization) -> int:
+        """Apply an authorization unless it is invalid, and return the gas that it refunds (EIP-7702)."""
+        authority = authorization.authority
+        if authority is None or authorization.chain_id not in (0, self.chain_id) or not self.can_send(authority):
+            return 0
+        account = self.get_account(authority)
+        if authorization.nonce != account.nonce or account.nonce == U64_MAX:
+            return 0
+        code = DELEGATION_PREFIX + authorization.address if any(authorization.address) else b""
+        if code:
+            self.state[f"c/{keccak(code).hex()}/0"] = code
+        self.state[f"a/{authority.hex()}"] = Account(account.nonce + 1, account.balance, keccak(code)).to_bytes()
+        return 0 if account == Account() else 12_500
 
     def holds(self, condition: EvmCondition, timestamp: int) -> bool:
         """Evaluate a condition for the block that the rollup would seal at this height (A31)."""
@@ -150,17 +221,21 @@ class EvmRollup:
         if not included and not has_deposits and timestamp < self.head.timestamp + 2:
             return None
         receipts, gas_used = [], 0
-        for leg, is_success in included:
-            gas_used += leg.intrinsic_gas
+        for leg, is_success, gas in included:
+            gas_used += gas
             prefix = bytes([leg.type]) if leg.type else b""
             receipts.append(prefix + rlp.encode([int(is_success), gas_used, bytes(256), []]))
+        excess = compute_excess(self.head, gas_used, timestamp, self.parameters)
         header = Header(
             parent_hash=self.head.hash,
-            transactions_root=compute_trie_root(leg.raw for leg, _ in included),
+            transactions_root=compute_trie_root(each.transaction.raw for each in included),
             receipts_root=compute_trie_root(receipts),
             number=self.head.number + 1,
             gas_used=gas_used,
             timestamp=timestamp,
+            extra_data=excess.to_bytes(32).lstrip(b"\0"),
+            prev_randao=keccak(self.head.hash),
+            base_fee=self.base_fee,
         )
         self._append(header)
         return SealedBlock(self.head, included)
@@ -176,6 +251,14 @@ def _measure(state: Iterable[tuple[str, StateValue]]) -> int:
     return sum(32 + len(key) + (len(value) if isinstance(value, bytes) else 0) for key, value in state)
 
 
+class Origin(Enum):
+    """How an item has reached execution."""
+
+    ORDERED = auto()
+    DECRYPTED = auto()
+    FORCED = auto()
+
+
 class EvmNetwork:
     """A network that has only embedded EVM rollups and one epoch. Fee balances pay only for encrypted bundles."""
 
@@ -184,24 +267,27 @@ class EvmNetwork:
         self.committee, self.accounts = genesis.committee, FeeAccounts(genesis)
         self.rollups = {each.id: EvmRollup(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
         self.rollups_by_chain = {each.chain_id: self.rollups[each.id] for each in genesis.rollups}
-        self.system = {
-            "gas/debt": 0,
-            "gas/time": 0,
-            "state_bytes": sum(_measure(each.state) for each in genesis.rollups),
-        }
+        self.system = {f"gas/{key}/{name}": 0 for key in (ENCRYPTED_BUDGET, *self.rollups) for name in ("debt", "time")}
+        self.system["state_bytes"] = sum(_measure(each.state) for each in genesis.rollups)
         self.system["state_bytes"] += FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
 
     def admit_encrypted(self, items: Iterable[CheckedItem], height: Height, time_ms: int) -> Decryption:
         """Admit a block's encrypted bundles before any of its items (H6)."""
-        decryption, gas = Decryption(items, self.committee), self.parameters.evm_gas_burst - self._get_debt(time_ms)
+        decryption = Decryption(items, self.committee)
+        gas = self.parameters.evm_gas_burst - self._get_debt(ENCRYPTED_BUDGET, time_ms)
         room = self.parameters.max_state_bytes - self.system["state_bytes"]
         self.system["state_bytes"] += decryption.admit(self.accounts, height, gas, room)
         return decryption
 
-    def _get_debt(self, time_ms: int) -> int:
+    def _get_debt(self, budget: int, time_ms: int) -> int:
         """A34."""
-        refill = self.parameters.evm_gas_per_second * (time_ms - self.system["gas/time"]) // 1_000
-        return max(0, self.system["gas/debt"] - refill)
+        refill = self.parameters.evm_gas_per_second * (time_ms - self.system[f"gas/{budget}/time"]) // 1_000
+        return max(0, self.system[f"gas/{budget}/debt"] - refill)
+
+    def _spend(self, budget: int, gas: int, time_ms: int) -> None:
+        """A34."""
+        self.system[f"gas/{budget}/debt"] = self._get_debt(budget, time_ms) + gas
+        self.system[f"gas/{budget}/time"] = time_ms
 
     def deposit(self, listed: ListedEntry) -> tuple[Status, str]:
         """Credit a deposit, which must have a good destination (B5)."""
@@ -213,28 +299,29 @@ class EvmNetwork:
         self.system["state_bytes"] += self._measure() - size
         return Status.COMMIT, ""
 
-    def execute(self, item: EvmBundle, time_ms: int, is_forced: bool = False) -> tuple[Status, str]:
+    def execute(self, item: EvmBundle, time_ms: int, origin: Origin) -> tuple[Status, str]:
         """Return the status and reason of an item that has passed the stateless checks."""
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
-        debt = self._get_debt(time_ms)
-        if refusal := self._check_admission(item, legs, time_ms // 1_000, debt, is_forced):
+        if refusal := self._check_admission(item, legs, time_ms, origin):
             return Status.INADMISSIBLE, refusal.value
         size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}
-        reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs)
+        gas_used: list[int] = []
+        reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, gas_used)
         growth = self._measure() - size
         is_full = growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes
-        if not reason and is_full and not is_forced:
+        if not reason and is_full and origin is not Origin.FORCED:
             reason = Reason.STATE_FULL.value
         if reason:
+            gas_used = [leg.min_gas for leg in item.transactions]
             for rollup, state in before.items():
                 rollup.state = state
             for rollup, leg in legs:
-                rollup.charge(leg)
-        for rollup, leg in legs:
-            rollup.included.append((leg, not reason))
+                rollup.credit(leg.sender, 0, nonces=1)
+                rollup.pay(leg, leg.min_gas)
+        for key, leg, gas in zip(item.rollups, item.transactions, gas_used, strict=True):
+            self.rollups[key].included.append(Receipt(leg, not reason, gas))
+            self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else key, leg.min_gas, time_ms)
         self.system["state_bytes"] += self._measure() - size
-        self.system["gas/debt"] = debt + sum(leg.intrinsic_gas for leg in item.transactions)
-        self.system["gas/time"] = time_ms
         return Status.ABORT if reason else Status.COMMIT, reason
 
     def end_block(self, time_ms: int) -> dict[RollupId, SealedBlock]:
@@ -245,26 +332,29 @@ class EvmNetwork:
         return sum(_measure(rollup.state.items()) for rollup in self.rollups.values())
 
     def _check_admission(
-        self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], timestamp: int, debt: int, is_forced: bool
+        self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], time_ms: int, origin: Origin
     ) -> Reason | None:
         """A31."""
-        is_plain = item.terms.valid_until == 0
+        is_plain, timestamp = item.terms.valid_until == 0, time_ms // 1_000
         if not is_plain and item.terms.valid_until < timestamp:
             return Reason.EXPIRED
         for index, (rollup, leg) in enumerate(legs):
-            if FORCED_ONLY_ADDRESS in dict(leg.access_list) and not is_forced:
+            if FORCED_ONLY_ADDRESS in dict(leg.access_list) and origin is not Origin.FORCED:
                 return Reason.BAD_BINDING
             account = rollup.get_account(leg.sender)
             own = [each for other, each in legs[: index + 1] if other is rollup and each.sender == leg.sender]
             if own[0].nonce != account.nonce:
                 return Reason.SEQUENCE_USED if own[0].nonce < account.nonce else Reason.SEQUENCE_GAP
-            if account.code_hash != EMPTY_CODE_HASH:
+            if not rollup.can_send(leg.sender):
                 return Reason.BAD_SIGNATURE
             if account.balance < sum(each.gas * each.max_fee for each in own) + (leg.value if is_plain else 0):
                 return Reason.UNFUNDED
         if is_plain and self._find_false_condition(item, timestamp):
             return Reason.CONDITION_FAILED
-        return Reason.GAS_FULL if debt >= self.parameters.evm_gas_burst and not is_forced else None
+        if origin is not Origin.FORCED and any(leg.max_fee < rollup.base_fee for rollup, leg in legs):
+            return Reason.UNDERPRICED
+        debt = max(self._get_debt(rollup, time_ms) for rollup in item.rollups)
+        return Reason.GAS_FULL if origin is Origin.ORDERED and debt >= self.parameters.evm_gas_burst else None
 
     def _find_false_condition(self, item: EvmBundle, timestamp: int) -> str:
         for index, condition in enumerate(item.terms.conditions):
@@ -273,10 +363,10 @@ class EvmNetwork:
                 return f"NO:{rollup.name}:CONDITION@conditions[{index}]"
         return ""
 
-    def _run(self, legs: Sequence[tuple[EvmRollup, Transaction]]) -> str:
-        """Run the legs in order, and return the reason of the first failure if there is one (A32)."""
+    def _run(self, legs: Sequence[tuple[EvmRollup, Transaction]], gas_used: list[int]) -> str:
+        """Run the legs in order, list their gas, and return the reason of the first failure if there is one (A32)."""
         for index, (rollup, leg) in enumerate(legs):
             if rollup.get_account(leg.sender).balance < leg.gas * leg.max_fee + leg.value:
                 return f"NO:{rollup.name}:INSUFFICIENT@legs[{index}]"
-            rollup.transfer(leg)
+            gas_used.append(rollup.transfer(leg))
         return ""

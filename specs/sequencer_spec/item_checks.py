@@ -6,7 +6,7 @@ from functools import partial
 from typing import Annotated, Any
 
 from sequencer_spec.encoding import U64, U64_MAX, DecodeError, InvalidError, Range, convert, decode, decode_value
-from sequencer_spec.ethereum import BASE_FEE, MAX_ITEM_GAS, EvmTerms, decode_transaction, is_bound
+from sequencer_spec.ethereum import MIN_BASE_FEE, EvmTerms, decode_transaction, is_bound
 from sequencer_spec.signatures import decode_signers, verify
 from sequencer_spec.types import inbox
 from sequencer_spec.types.attestation import (
@@ -181,7 +181,7 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
     if bundle.is_encrypted:
-        _check_encrypted_bundle(bundle.legs[0])
+        _check_encrypted_bundle(bundle.legs[0], genesis.parameters.evm_max_item_gas)
     elif any(vms.get(leg.rollup) == ANVIL_VM for leg in bundle.legs):
         _check_envelope(bundle, genesis)
     else:
@@ -212,10 +212,10 @@ def _check_system_item(bundle: Bundle) -> None:
     check(all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions), Reason.MALFORMED)
 
 
-def _check_encrypted_bundle(leg: Leg) -> None:
+def _check_encrypted_bundle(leg: Leg, max_gas: int) -> None:
     """H4."""
-    convert(leg.operations[0].arguments, tuple[Annotated[int, Range(0, MAX_ITEM_GAS)]])
-    check(not leg.conditions and len(leg.entries) in (1, 2), Reason.MALFORMED)
+    (gas,) = convert(leg.operations[0].arguments, tuple[U64])
+    check(gas <= max_gas and not leg.conditions and len(leg.entries) in (1, 2), Reason.MALFORMED)
 
 
 def _check_balance(bundle: Bundle) -> None:
@@ -262,11 +262,12 @@ def _check_envelope(bundle: Bundle, genesis: Genesis) -> None:
 def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis, vm: str) -> EvmBundle:
     """Apply the four steps of A29 with the chain ids of the rollups that have the given VM."""
     rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in genesis.rollups if rollup.vm == vm}
-    legs = tuple(decode_transaction(raw) for raw in raws)
+    legs = tuple(decode_transaction(raw, is_osaka=vm == EVM_VM) for raw in raws)
     for index, leg in enumerate(legs):
         check(leg.chain_id in rollups, Reason.WRONG_CHAIN)
-        check(sum(each.gas for each in legs[: index + 1]) <= MAX_ITEM_GAS, Reason.OVERSIZE)
-        check(leg.max_fee >= BASE_FEE, Reason.UNDERPRICED)
+        check(sum(each.gas for each in legs[: index + 1]) <= genesis.parameters.evm_max_item_gas, Reason.OVERSIZE)
+        check(leg.max_fee >= MIN_BASE_FEE, Reason.UNDERPRICED)
+        check(leg.type != 4 or terms.valid_until == 0, Reason.BAD_BINDING)
     check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
     next_nonces: dict[tuple[int | None, bytes], int] = {}
     for leg in legs:

@@ -222,6 +222,7 @@ def _list_genesis_cases() -> list[Case]:
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),
+        ("A gas cap below 2^24", "14", parameters(evm_max_item_gas=2**24 - 1)),
         ("An epoch of 499 ms", "14", parameters(epoch_ms=499)),
         ("A genesis with an L1 and a validator without an L1 address", "16", with_l1(*addresses[:3], b"")),
         ("An L1 address that two validators share", "16", with_l1(*addresses[:3], addresses[0])),

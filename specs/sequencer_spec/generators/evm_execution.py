@@ -1,4 +1,4 @@
-"""Vectors for ether transfers on embedded EVM rollups (A31-A34)."""
+"""Vectors for ether transfers on embedded EVM rollups (A31-A34, A42)."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -8,14 +8,21 @@ from typing import Any
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.ethereum import BASE_FEE, PLAINTEXT_MARKER_ADDRESS, EvmCondition, EvmTerms, Transaction
-from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, SealedBlock
+from sequencer_spec.ethereum import (
+    CURVE_ORDER,
+    MIN_BASE_FEE,
+    PLAINTEXT_MARKER_ADDRESS,
+    EvmCondition,
+    EvmTerms,
+    Transaction,
+)
+from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, Origin, SealedBlock
 from sequencer_spec.execution.decryption import is_encrypted
 from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares, record_shares, release_shares
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
-from sequencer_spec.generators.samples import fill, make_transaction, to_wire
+from sequencer_spec.generators.samples import authorize, fill, make_delegation, make_transaction, to_wire
 from sequencer_spec.item_checks import check_item, check_plaintext
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.encryption import compute_plaintext_marker
@@ -28,7 +35,7 @@ from sequencer_spec.types.parameters import Parameters
 ETHER = 10**18
 START = samples.GENESIS.time_ms // 1_000
 ALICE, BOB, CAROL = (make_transaction(name).sender for name in ("alice", "bob", "carol"))
-BOBS_BALANCE = 50_000 * BASE_FEE
+BOBS_BALANCE = 50_000 * MIN_BASE_FEE
 """Enough for the gas limit of one transfer, but not for its value."""
 ACCOUNT_BYTES = 146
 
@@ -42,7 +49,7 @@ def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -
         decryption = network.admit_encrypted(items, height, time_ms)
         shares = get_source(block)(decryption)
         for encrypted, _, plaintext in decryption.decrypt(shares, partial(check_plaintext, genesis=genesis)):
-            outcomes += _execute(network, plaintext, time_ms)
+            outcomes += _execute(network, plaintext, time_ms, Origin.DECRYPTED)
             encrypted.record_plaintext(outcomes[-1][1] if outcomes[-1][0] is Status.INADMISSIBLE else "")
         concluded = ((each.status, each.reason) for each in decryption.bundles)
         for item in items:
@@ -54,15 +61,17 @@ def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -
     return {"blocks": reports}
 
 
-def _execute(network: EvmNetwork, item: CheckedItem, time_ms: int, is_forced: bool = False) -> list[tuple[Status, str]]:
+def _execute(
+    network: EvmNetwork, item: CheckedItem, time_ms: int, origin: Origin = Origin.ORDERED
+) -> list[tuple[Status, str]]:
     if isinstance(item, CertifiedSegment):
-        return [(Status.COMMIT, ""), *(_execute(network, each, time_ms, is_forced=True)[0] for _, each in item.items)]
+        return [(Status.COMMIT, ""), *(_execute(network, each, time_ms, Origin.FORCED)[0] for _, each in item.items)]
     if isinstance(item, Rejection):
         return [(Status.INADMISSIBLE, item.reason.value)]
     if isinstance(item, ListedEntry):
         return [network.deposit(item)]
     assert isinstance(item, EvmBundle)
-    return [network.execute(item, time_ms, is_forced)]
+    return [network.execute(item, time_ms, origin)]
 
 
 def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
@@ -70,9 +79,10 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
     return {
         "rollup": key,
         "number": block.header.number,
-        "receipts": [
-            {"status": int(is_success), "gas_used": leg.intrinsic_gas} for leg, is_success in block.transactions
-        ],
+        "base_fee": str(block.header.base_fee),
+        "excess": str(block.header.excess),
+        "prev_randao": to_hex(block.header.prev_randao),
+        "receipts": [{"status": int(each.is_success), "gas_used": each.gas_used} for each in block.receipts],
         "accounts": {to_hex(each): [str(number) for number in rollup.get_account(each)[:2]] for each in addresses},
         "header_state_root": to_hex(block.header.state_root),
         "receipt_root": to_hex(block.header.hash),
@@ -130,21 +140,29 @@ def _make_inbox_case() -> Case:
     genesis = _make_genesis(evm_gas_burst=1, evm_gas_per_second=1, max_state_bytes=1)
     genesis = add_l1(replace(genesis, rollups=tuple(replace(each, state=()) for each in genesis.rollups)))
     marked = make_transaction(nonce=2, gas=30_000, access_list=((FORCED_ONLY_ADDRESS, ()),))
-    legs = [make_transaction(), make_transaction(nonce=1), marked, make_transaction(nonce=3, gas=500_001)]
+    tipped = make_transaction(nonce=1, max_fee=2 * MIN_BASE_FEE, priority_fee=1)
+    aborting = make_transaction(nonce=3, max_fee=2 * MIN_BASE_FEE, priority_fee=1, value=ETHER)
+    legs = [make_transaction(), tipped, marked, make_transaction(nonce=3, gas=500_001)]
     items = [encode((7, EvmTerms(0), [samples.sign_as_sender(leg).raw])) for leg in legs]
+    terms = EvmTerms(START + 60)
+    items.append(encode((7, terms, [leg.raw for leg in samples.bind(terms, aborting, chain_id=genesis.chain_id)])))
     first = InboxBody(0, 0, bytes(32), (deposit(samples.EVM, ALICE, 10**9),), ())
     second = InboxBody(0, 1, first.inbox_hash, tuple(map(force, items[1:])), ())
-    blocks = [[certify(genesis.chain_id, first, ["v0"])], [*items[:3], certify(genesis.chain_id, second, ["v0"])]]
+    blocks = [
+        [certify(genesis.chain_id, first, ["v0"])],
+        items[:3],
+        [items[1], certify(genesis.chain_id, second, ["v0"])],
+    ]
     listed = [
         {"time_ms": str(genesis.time_ms + time), "items": list(map(to_hex, block))}
         for time, block in enumerate(blocks, 1)
     ]
-    name = "A deposit seals a block, and forced transactions ignore the gas budget and a full state"
-    return Case(name, "B5.2 B8.3 B8.4 B8.6", {"genesis": to_wire(genesis), "blocks": listed}, True)
+    name = "A deposit seals a block, and forced transactions ignore the gas budget, the base fee and a full state"
+    return Case(name, "B5.2 B8.3 B8.4 B8.6 B8.7", {"genesis": to_wire(genesis), "blocks": listed}, True)
 
 
 def _list_encrypted_cases() -> list[Case]:
-    genesis = _make_genesis(evm_gas_burst=100_000, evm_gas_per_second=1)
+    genesis = _make_genesis(evm_gas_burst=100_000, evm_gas_per_second=1_000)
     genesis = encrypted_bundles.add_encryption_keys(replace(genesis, fee_balances=((samples.ALICE, 10**9),)))
     recipients = encrypted_bundles.get_recipients(genesis.committee)
 
@@ -179,7 +197,7 @@ def _list_encrypted_cases() -> list[Case]:
 
     plain, gap = make_transaction(), send(mark(0, nonce=1))
     twice = replace(mark(2), access_list=mark(2).access_list * 2)
-    second = encrypt(send(mark(1, nonce=2)), 1)
+    third = encrypt(send(mark(2, nonce=2)), 2)
     return [
         make(
             "An encrypted transaction and an encrypted bundle run before the transactions in the clear",
@@ -207,18 +225,116 @@ def _list_encrypted_cases() -> list[Case]:
             ),
         ),
         make(
-            "Declared gas is set aside from what earlier blocks left, but only spent gas counts afterwards",
-            "H6.1 H9.1",
-            ([send(plain)], "COMMIT"),
-            ([encrypt(send(mark(0, nonce=1)), 0, 79_000), second, send(mark(9))], "COMMIT COMMIT GAS_FULL BAD_BINDING"),
-            ([second, send(make_transaction(nonce=3))], "COMMIT COMMIT COMMIT"),
+            "Declared gas is set aside from what earlier plaintexts left, but only spent gas counts afterwards",
+            "H6.1 H9.1 A34.1",
+            ([encrypt(send(mark(0)), 0)], "COMMIT COMMIT"),
+            ([encrypt(send(mark(1, nonce=1)), 1, 74_701), third, send(mark(9))], "COMMIT COMMIT GAS_FULL BAD_BINDING"),
+            ([third, send(make_transaction(nonce=3))], "COMMIT COMMIT COMMIT"),
+        ),
+        make(
+            "A plaintext runs although its rollup has spent its own budget",
+            "A31.1 A34.1",
+            ([send(make_transaction(data=bytes(7_910), gas=100_100))], "COMMIT"),
+            ([send(make_transaction(nonce=2)), encrypt(send(mark(0, nonce=1)), 0)], "COMMIT GAS_FULL COMMIT"),
+        ),
+        make(
+            "A plaintext must offer the base fee",
+            "A31.1 H9.2",
+            ([send(make_transaction(data=b"\1" * 2_100, gas=105_000))], "COMMIT"),
+            ([encrypt(send(mark(0, nonce=1)), 0)], "UNDERPRICED BAD_PLAINTEXT:UNDERPRICED"),
+        ),
+    ]
+
+
+def _list_delegation_cases() -> list[Case]:
+    valid = authorize()
+    invalid = [
+        authorize(nonce=1),
+        authorize(chain_id=902),
+        authorize("carol", nonce=1),
+        valid._replace(y_parity=2),
+        valid._replace(s=CURVE_ORDER - valid.s, y_parity=1 - valid.y_parity),
+        valid._replace(r=0),
+    ]
+    return [
+        _make_case(
+            "An account delegates, still sends transactions and bundles, and removes its delegation",
+            "A31.1 A32.3",
+            "CCCC",
+            {
+                100: [_send(make_delegation(authorize("alice", nonce=1)))],
+                200: [_send(make_transaction(nonce=2)), _bundle(make_transaction(nonce=3))],
+                300: [_send(make_delegation(authorize("alice", nonce=5, address=bytes(20)), nonce=4))],
+            },
+        ),
+        _make_case(
+            "An authorization uses its signer's nonce, and refunds gas only if that account exists",
+            "A31.1 A32.3",
+            "CCI",
+            {
+                100: [_send(make_delegation(authorize("dave", chain_id=0)))],
+                200: [_send(make_delegation(valid, nonce=1)), _send(make_transaction("bob", value=0))],
+            },
+        ),
+        _make_case(
+            "Invalid authorizations cost gas and are skipped", "A32.3", "C", {100: [_send(make_delegation(*invalid))]}
+        ),
+        _make_case(
+            "A delegation that does not fit in the state is reverted and gets no refund",
+            "A32.3 A32.4 A32.5",
+            "A",
+            {100: [_send(make_delegation(valid, value=0))]},
+            max_state_bytes=EvmNetwork(_make_genesis()).system["state_bytes"],
+        ),
+    ]
+
+
+def _list_base_fee_cases() -> list[Case]:
+    def pay(nonce: int, gwei: int = 10, **changes: Any) -> tuple[EvmTerms, list[Transaction]]:
+        return _send(make_transaction(nonce=nonce, max_fee=gwei * MIN_BASE_FEE, **changes))
+
+    other = make_transaction(chain_id=902)
+    aborting = make_transaction(nonce=7, max_fee=9 * MIN_BASE_FEE, priority_fee=9 * MIN_BASE_FEE, value=ETHER)
+    return [
+        _make_case(
+            "The base fee of one rollup rises while it uses more than half of its gas, and falls to the minimum again",
+            "A31.1 A42.1 A42.2",
+            "CCCCCCIICCAC",
+            {
+                **{1_000 * (nonce + 1): [pay(nonce)] for nonce in range(6)},
+                7_000: [pay(6, 1), _bundle(other, make_transaction(nonce=6)), _send(other), pay(6, priority_fee=5)],
+                8_000: [_bundle(aborting)],
+                10_000: [],
+                12_000: [],
+                30_000: [],
+                31_000: [pay(8, 1)],
+            },
+            evm_gas_burst=21_000,
+            evm_gas_per_second=21_001,
+        ),
+        _make_case(
+            "A burst up to the tolerance leaves the base fee at its minimum",
+            "A42.1 A42.2",
+            "CCCI",
+            {100: [pay(0, 1), pay(1, 1)], 900: [pay(2, 1)], 1_500: [pay(3, 1)]},
+            evm_gas_burst=37_000,
+            evm_gas_per_second=10_000,
+        ),
+        _make_case(
+            "The excess and the base fee have a maximum",
+            "A42.1 A42.2",
+            "C",
+            {100: [pay(0)], 2_000: [], 4_000: []},
+            evm_gas_burst=1,
+            evm_gas_per_second=1,
         ),
     ]
 
 
 def _list_cases() -> list[Case]:
     one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
-    tipped = replace(one, priority_fee=3 * BASE_FEE, max_fee=3 * BASE_FEE)
+    wordy = replace(one, data=b"\0\1" * 200)
+    tipped = replace(one, priority_fee=3 * MIN_BASE_FEE, max_fee=3 * MIN_BASE_FEE)
 
     def require(kind: int, value: int | bytes, address: bytes = CAROL) -> EvmCondition:
         return EvmCondition(902, kind, value if isinstance(value, bytes) else value.to_bytes(32), address, fill(1))
@@ -232,6 +348,21 @@ def _list_cases() -> list[Case]:
     return [
         _make_inbox_case(),
         *_list_encrypted_cases(),
+        *_list_delegation_cases(),
+        *_list_base_fee_cases(),
+        _make_case(
+            "A leg pays the calldata floor, whether it commits, is reverted or does not run",
+            "A32.3 A32.5 A34.1",
+            "CA",
+            {100: [_send(wordy), _bundle(replace(wordy, nonce=1), replace(two, value=ETHER), replace(wordy, nonce=2))]},
+        ),
+        _make_case(
+            "The gas cap is a parameter, which also sets the gas limit of blocks",
+            "A29.1 A33.1",
+            "IC",
+            {100: [_send(replace(one, gas=30_000_001)), _send(replace(one, gas=30_000_000))]},
+            evm_max_item_gas=30_000_000,
+        ),
         _make_case(
             "Transfers of each type burn the base fee and pay the capped priority fee",
             "A32.3 A33.1 A33.2 A34.1",
@@ -290,7 +421,7 @@ def _list_cases() -> list[Case]:
         _make_case(
             "The first failing admission check gives the reason",
             "A31.2",
-            "CIIIIII",
+            "CIIIIIIII",
             {
                 100: [
                     _send(one),
@@ -299,10 +430,12 @@ def _list_cases() -> list[Case]:
                     _send(make_transaction("carol", nonce=1, value=ETHER)),
                     _bundle(replace(bobs, gas=50_001), one),
                     _send(bobs, false[0]),
-                    _send(two, false[0]),
-                ]
+                    _send(replace(one, nonce=1), false[0]),
+                ],
+                200: [_send(replace(one, nonce=1), false[0]), _send(replace(one, nonce=1))],
             },
             evm_gas_burst=1,
+            evm_gas_per_second=1,
         ),
         _make_case(
             "Each kind of condition holds at its boundary, and beyond it refuses a plain transaction for free",
@@ -324,10 +457,16 @@ def _list_cases() -> list[Case]:
             max_state_bytes=EvmNetwork(_make_genesis()).system["state_bytes"] + ACCOUNT_BYTES,
         ),
         _make_case(
-            "All rollups share a budget that admits items while it is positive and refills with block time",
+            "Each rollup has a budget that admits items while it is positive and refills with block time",
             "A31.1 A34.1",
-            "CCIICIC",
-            {100: [*payments[:2], _send(two)], 101: [payments[2]], 102: payments[2:], 90_000: [payments[3]]},
+            "CCICICIC",
+            {
+                100: [*payments[:2], _bundle(two, replace(one, nonce=2)), _send(two)],
+                101: [payments[2]],
+                102: [payments[2], _send(replace(one, nonce=3, max_fee=99 * MIN_BASE_FEE))],
+                90_000: [],
+                90_001: [payments[3]],
+            },
             evm_gas_burst=42_000,
             evm_gas_per_second=999,
         ),
@@ -343,15 +482,17 @@ def _list_cases() -> list[Case]:
 HANDLERS = [
     Handler(
         "evm_transfers",
-        """Execute ether transfers on a network of embedded EVM rollups (A31-A34). No transaction runs any code.
+        """Execute ether transfers on a network of embedded EVM rollups (A31-A34, A42). No transaction runs any code.
         Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded)}]} from height 1.
-        Each item passes A29 or is an admissible INBOX item, whose entries follow it in results (B4).
+        Each item is of kind 7 or is an admissible INBOX item, whose entries follow it in results (B4).
         It may also be an encrypted bundle of Ethereum transactions. Its block then has enough shares (encoded, H7), and
         results begins with the plaintexts (H8).
         Output: {blocks: [{results, system, sealed}]}.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
-        system has the decimal values of the system keys gas/debt, gas/time and state_bytes, with 0 for an absent key.
+        system has the decimal values of the system keys state_bytes, gas/<budget>/debt and gas/<budget>/time for
+        every budget, with 0 for an absent key.
         sealed has one element for each rollup that sealed a block, in ascending order: {rollup, number,
+        base_fee (decimal), excess (decimal), prev_randao,
         receipts: [{status (0 or 1), gas_used}], accounts (the decimal [nonce, balance] of every non-empty address),
         header_state_root, receipt_root (of the rollup's execution entry)}.""",
         _run,

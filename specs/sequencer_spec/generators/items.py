@@ -6,9 +6,9 @@ from typing import Any
 
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.ethereum import (
-    BASE_FEE,
     CURVE_ORDER,
     MARKER_ADDRESS,
+    MIN_BASE_FEE,
     PLAINTEXT_MARKER_ADDRESS,
     EvmCondition,
     EvmTerms,
@@ -117,7 +117,7 @@ def _list_item_cases() -> list[Case]:
                 ("A burn that two mints share", "A20", _sign(burn(5), mint(2, 3))),
                 ("A burn and a mint of the same reference", "A20", _sign(make_leg(), burn(output), mint(output))),
                 ("A system item with a window", "A27", _sign(replace(system, conditions=(HeightWindow(1, 9),)))),
-                ("An encrypted bundle with the most gas", "H4.1", _sign(encrypted(8_000_000, entries=(b"a", b"b")))),
+                ("An encrypted bundle with the most gas", "H4.1", _sign(encrypted(2**24, entries=(b"a", b"b")))),
                 ("A verdict by two of three executors", f"{executors} {bitmap}.2", certificate.item_bytes),
                 ("A heartbeat", executors, certify(HeartbeatAttestation(EXTERNAL, 9)).item_bytes),
                 ("A root", executors, certify(RootAttestation(EXTERNAL, 9, 9, fill(1), fill(2), fill(3))).item_bytes),
@@ -147,7 +147,7 @@ def _list_item_cases() -> list[Case]:
                 ("A system item with a second leg", "A27", _sign(make_leg(), system)),
                 ("An encrypted bundle without entries", "H4.1", _sign(encrypted(0, entries=()))),
                 ("An encrypted bundle with three entries", "H4.1", _sign(encrypted(0, entries=(b"?",) * 3))),
-                ("An encrypted bundle with too much gas", "H4.1", _sign(encrypted(8_000_001))),
+                ("An encrypted bundle with too much gas", "H4.1", _sign(encrypted(2**24 + 1))),
                 ("An encrypted bundle without an argument", "H4.1", _sign(encrypted())),
                 ("An encrypted bundle with two arguments", "H4.1", _sign(encrypted(0, 0))),
                 ("An encrypted bundle whose gas is a reference", "H4.1", _sign(encrypted(output))),
@@ -285,11 +285,18 @@ def _list_evm_cases() -> list[Case]:
     high_s = replace(plain, s=CURVE_ORDER - plain.s, v=1 - plain.v)
     condition = EvmCondition(902, 4, (1_900_000_000).to_bytes(32))
     conditional, foreign = replace(TERMS, conditions=(condition,)), (condition._replace(chain_id=903),)
-    cheap, heavy = replace(one, max_fee=BASE_FEE - 1), replace(two, gas=7_950_001)
+    cheap, heavy = replace(one, max_fee=MIN_BASE_FEE - 1), replace(two, gas=2**24 - 49_999)
     (marker,) = first.access_list
     client = make_transaction(chain_id=903)
     client_plain, client_legs = sign_as_sender(client), bind(TERMS, client, replace(client, nonce=1))
     creation = {"to": b"", "data": b"\0\1" * 17}
+    authorization, calldata = samples.authorize(), b"\0\1" * 10
+
+    def delegate(*authorizations: Any, **changes: Any) -> object:
+        return _send(sign_as_sender(samples.make_delegation(*authorizations, **changes)))
+
+    def send_to_client(leg: Transaction) -> object:
+        return _envelop(sign_as_sender(replace(leg, chain_id=903)), valid_until=0)
 
     def resign(**changes: Any) -> object:
         return _wrap(sign_as_sender(replace(first, **changes)), second)
@@ -301,17 +308,30 @@ def _list_evm_cases() -> list[Case]:
                 ("A plain transaction of type 1", "A29.1", _send(type=1, access_list=((bytes(20), (fill(1),)),))),
                 ("A legacy transaction with a chain id", "A29.1", _send(type=0)),
                 ("A creation with exactly its intrinsic gas", "A29.1", _send(gas=53_344, **creation)),
+                (
+                    "A transaction of type 4 with exactly its intrinsic gas",
+                    "A29.1",
+                    delegate(authorization, gas=46_000),
+                ),
+                ("An authorization with an invalid signature", "A29.1", delegate(authorization._replace(y_parity=255))),
+                ("A gas limit at the calldata floor", "A29.1", _send(data=calldata, gas=21_500)),
+                ("A maximum fee of 2^96 - 1", "A29.1", _send(max_fee=2**96 - 1)),
+                (
+                    "The envelope of a transaction below the calldata floor and with a fee of 2^96",
+                    "A36",
+                    send_to_client(replace(one, data=calldata, gas=21_200, max_fee=2**96)),
+                ),
                 ("A plain transaction with a condition", "A29.1", _wrap(plain, terms=EvmTerms(0, (condition,)))),
                 ("A bundle on two rollups", "A30.1", _wrap(first, second)),
                 ("A bundle of one leg", "A30.1", _wrap(*bind(TERMS, one))),
                 ("A bundle with a condition", "A30.1", _wrap(*bind(conditional, one, two), terms=conditional)),
-                ("A bundle with exactly 8,000,000 gas", "A29.1", _wrap(*bind(TERMS, one, replace(two, gas=7_950_000)))),
+                ("A bundle with exactly 2^24 gas", "A29.1", _wrap(*bind(TERMS, one, replace(two, gas=2**24 - 50_000)))),
                 (
                     "A sender with consecutive nonces on each rollup",
                     "A29.1",
                     _wrap(*bind(TERMS, one, replace(one, chain_id=902, nonce=5), replace(one, nonce=1))),
                 ),
-                ("A leg that its sender signed again with other fees", "A30.1", resign(max_fee=2 * BASE_FEE)),
+                ("A leg that its sender signed again with other fees", "A30.1", resign(max_fee=2 * MIN_BASE_FEE)),
                 ("The envelope of a plain transaction", "A36", _envelop(client_plain, valid_until=0)),
                 ("The envelope of a bundle", "A36", _envelop(*client_legs)),
             ],
@@ -332,11 +352,30 @@ def _list_evm_cases() -> list[Case]:
                 ("A recipient of 19 bytes", "A29.1", _send(to=bytes(19))),
                 ("A value of 2^256", "A29.1", _send(value=2**256)),
                 ("A gas limit of 2^64", "A29.1", _send(gas=2**64)),
-                ("An initcode of 49,153 bytes", "A29.1", _send(to=b"", data=bytes(49_153), gas=1_000_000)),
-                ("A priority fee above the maximum fee", "A29.1", _send(priority_fee=BASE_FEE + 1)),
+                ("An initcode of 49,153 bytes", "A29.1", _send(to=b"", data=bytes(49_153), gas=2_000_000)),
+                ("A priority fee above the maximum fee", "A29.1", _send(priority_fee=MIN_BASE_FEE + 1)),
                 ("A nonce of 2^64 - 1", "A29.1", _send(nonce=U64_MAX)),
                 ("A creation with one gas too few", "A29.1", _send(gas=53_343, **creation)),
                 ("A leg that cannot pay for its marker", "A29.1", _wrap(*bind(TERMS, replace(one, gas=25_299)))),
+                ("A gas limit one below the calldata floor", "A29.1", _send(data=calldata, gas=21_499)),
+                ("A maximum fee of 2^96", "A29.1", _send(max_fee=2**96)),
+                ("A transaction of type 4 without authorizations", "A29.1", delegate()),
+                ("A transaction of type 4 without a recipient", "A29.1", delegate(authorization, to=b"")),
+                ("A transaction that cannot pay for its authorization", "A29.1", delegate(authorization, gas=45_999)),
+                ("An authorization with five fields", "A29.1", delegate(authorization[:5])),
+                (
+                    "An authorization for an address of 19 bytes",
+                    "A29.1",
+                    delegate(samples.authorize(address=bytes(19))),
+                ),
+                ("An authorization with a nonce of 2^64", "A29.1", delegate(samples.authorize(nonce=2**64))),
+                ("An authorization with a chain id of 2^256", "A29.1", delegate(samples.authorize(chain_id=2**256))),
+                ("An authorization with a y parity of 256", "A29.1", delegate(authorization._replace(y_parity=256))),
+                (
+                    "The envelope of a transaction of type 4",
+                    "A36",
+                    send_to_client(samples.make_delegation(authorization)),
+                ),
                 ("A signature with a high s", "A29.1", _send(high_s)),
                 ("A signature with a y parity of 27", "A29.1", _send(replace(plain, v=27))),
                 ("A signature whose r is not on the curve", "A29.1", _send(replace(plain, r=5))),
@@ -360,7 +399,7 @@ def _list_evm_cases() -> list[Case]:
             "WRONG_CHAIN": [
                 ("A legacy transaction without a chain id", "A29.1", _send(type=0, chain_id=None)),
                 ("A transaction for a client rollup", "A29.1", _send(client_plain)),
-                ("An oversized transaction for an unknown chain", "A29.2", _send(chain_id=1, gas=8_000_001)),
+                ("An oversized transaction for an unknown chain", "A29.2", _send(chain_id=1, gas=2**24 + 1)),
                 (
                     "An unbound leg with a condition on a client rollup",
                     "A29.2",
@@ -369,11 +408,11 @@ def _list_evm_cases() -> list[Case]:
                 ("An envelope with a transaction for an embedded rollup", "A36", _envelop(plain, valid_until=0)),
             ],
             "OVERSIZE": [
-                ("A bundle with 8,000,001 gas", "A29.1", _wrap(*bind(TERMS, one, heavy))),
-                ("An oversized and underpriced transaction", "A29.2", _send(gas=8_000_001, max_fee=1)),
+                ("A bundle with 2^24 + 1 gas", "A29.1", _wrap(*bind(TERMS, one, heavy))),
+                ("An oversized and underpriced transaction", "A29.2", _send(gas=2**24 + 1, max_fee=1)),
             ],
             "UNDERPRICED": [
-                ("A maximum fee one below the base fee", "A29.1", _send(sign_as_sender(cheap))),
+                ("A maximum fee one below the minimum base fee", "A29.1", _send(sign_as_sender(cheap))),
                 ("An underpriced leg before an oversized one", "A29.2", _wrap(*bind(TERMS, cheap, heavy))),
                 (
                     "An underpriced leg with a condition on a client rollup",
@@ -383,6 +422,12 @@ def _list_evm_cases() -> list[Case]:
             ],
             "BAD_DECIDE_WITHIN": [("An envelope without a timeout", "A36", _envelop(*client_legs, timeout=0))],
             "BAD_BINDING": [
+                ("A bundle with a leg of type 4", "A29.1", _wrap(*bind(TERMS, samples.make_delegation(authorization)))),
+                (
+                    "A leg of type 4 before an oversized one",
+                    "A29.2",
+                    _wrap(*bind(TERMS, samples.make_delegation(authorization), heavy)),
+                ),
                 ("A sender that repeats a nonce", "A29.1", _wrap(*bind(TERMS, one, one))),
                 ("A sender that skips a nonce", "A29.1", _wrap(*bind(TERMS, one, replace(one, nonce=2)))),
                 ("A leg that is lifted out as a plain transaction", "A30.2", _send(first)),

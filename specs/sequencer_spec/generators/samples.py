@@ -9,6 +9,7 @@ from sequencer_spec import pvss
 from sequencer_spec.encoding import InvalidError, decode, encode
 from sequencer_spec.ethereum import (
     MARKER_ADDRESS,
+    Authorization,
     EvmTerms,
     Transaction,
     compute_binding,
@@ -123,6 +124,18 @@ def make_transaction(sender: str = "alice", **changes: Any) -> Transaction:
     """Return an unsigned ether transfer on chain 901."""
     transfer = Transaction(chain_id=901, gas=50_000, to=b"\xbb" * 20, value=7, sender=get_address(get_seed(sender)))
     return replace(transfer, **changes)
+
+
+def authorize(
+    authority: str = "bob", nonce: int = 0, address: bytes = b"\xcc" * 20, chain_id: int = 901
+) -> Authorization:
+    """Return a signed authorization (EIP-7702)."""
+    return Authorization(chain_id, address, nonce).sign(get_seed(authority))
+
+
+def make_delegation(*authorizations: Authorization, **changes: Any) -> Transaction:
+    """Return an unsigned transfer of type 4."""
+    return make_transaction(**{"type": 4, "gas": 200_000, "authorizations": authorizations, **changes})
 
 
 def sign_as_sender(transaction: Transaction) -> Transaction:

@@ -46,9 +46,9 @@ class Parameters:
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
     max_blocking_heights: Annotated[int, Range(1, 256)] = 10
     fee_per_key_height: U64 = 1_000
-    evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 2_000_000
-    evm_gas_burst: Annotated[int, Range(1, 10**9)] = 8_000_000
-    evm_slow_precompiles: bool = False
+    evm_gas_per_second: Annotated[int, Range(1, 10**9)] = 10_000_000
+    evm_gas_burst: Annotated[int, Range(1, 10**9)] = 2**24
+    evm_max_item_gas: Annotated[int, Range(2**24, 10**9)] = 2**24
     epoch_ms: Annotated[int, Range(500, 2**48)] = 3_600_000
     stake_unit: Annotated[int, Range(1, U32_MAX)] = 1_000_000
     unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000

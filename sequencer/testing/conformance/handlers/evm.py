@@ -1,4 +1,4 @@
-"""The handler `evm_transfers`, which runs Ethereum transactions on the execution engine (A31-A34)."""
+"""The handler `evm_transfers`, which runs Ethereum transactions on the execution engine (A31-A34, A42)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.testing.conformance.handlers.execution import finish_block
@@ -20,6 +21,8 @@ from sequencer.testing.conformance.vectors import Json, from_hex
 def _run_blocks(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
     engine, reports = ExecutionEngine(genesis), []
+    budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.evm_rollups.values())
+    gas_keys = [f"gas/{budget}/{name}" for budget in budgets for name in ("debt", "time")]
     for height, block in enumerate(given["blocks"], 1):
         parent = engine.header
         header = replace(
@@ -36,7 +39,7 @@ def _run_blocks(given: Json) -> Json:
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
-                "system": {key: str(system.get(key) or 0) for key in ("gas/debt", "gas/time", "state_bytes")},
+                "system": {key: str(system.get(key) or 0) for key in (*gas_keys, "state_bytes")},
                 "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
             }
         )
@@ -49,6 +52,9 @@ def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
     return {
         "rollup": block.rollup,
         "number": block.header.number,
+        "base_fee": str(block.header.base_fee_per_gas),
+        "excess": str(int.from_bytes(block.header.extra_data)),
+        "prev_randao": to_hex(block.header.prev_randao),
         "receipts": [{"status": int(each.is_success), "gas_used": each.gas_used} for each in block.transactions],
         "accounts": {to_hex(each): [str(number) for number in read_account(state, each)[:2]] for each in addresses},
         "header_state_root": to_hex(block.header.state_root),
