@@ -19,6 +19,8 @@ const POLL_INTERVAL_MS = 100;
 const MAX_BACKOFF_MS = 2000;
 const MAX_STATE_AGE_MS = 120_000;
 const EVM_VALID_SECONDS = 120n;
+/** The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42). */
+const FEE_HEADROOM = 2n;
 
 type Optional<T, Keys extends keyof T> = Omit<T, Keys> & Partial<Pick<T, Keys>>;
 
@@ -124,7 +126,7 @@ export class Client {
   }
 
   /**
-   * Fills in the missing nonces and gas limits of an EVM bundle, and a deadline of two minutes.
+   * Fills in the missing nonces, gas limits and maximum fees of an EVM bundle, and a deadline of two minutes.
    *
    * Throws a SimulationError if a gas limit is missing and the legs would abort. The simulation ignores the conditions.
    */
@@ -157,7 +159,10 @@ export class Client {
       const count = () => post<Hex>(endpoint, "eth_getTransactionCount", [leg.account.address, "pending"]);
       const nonce = leg.nonce ?? nextNonces.get(sender) ?? Number(await count());
       nextNonces.set(sender, nonce + 1);
-      legs.push({ ...leg, nonce, gas: leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate) });
+      const maxFeePerGas =
+        leg.maxFeePerGas ??
+        FEE_HEADROOM * BigInt(await post<Hex>(endpoint, "eth_gasPrice", [])) + (leg.maxPriorityFeePerGas ?? 0n);
+      legs.push({ ...leg, nonce, maxFeePerGas, gas: leg.gas ?? BigInt(simulation!.legs[i]!.gasEstimate) });
     }
     // The deadline is compared with block time, and the user's clock may be wrong.
     validUntil ??=

@@ -7,7 +7,7 @@ import type { Genesis, Rollup } from "./genesis.js";
 import { encodeItem, ItemKind, type SignedBundle } from "./item.js";
 
 export const MARKER = "0x000000000000000000000000000000000000b0d1";
-const BASE_FEE = 10n ** 9n;
+const MIN_BASE_FEE = 10n ** 9n;
 const BINDING = parseAbiParameters(
   "bytes32, uint64, bytes32, (uint256 chainId, address from, uint64 nonce, uint64 gas, bytes to, uint256 value, bytes32 dataHash)[]",
 );
@@ -51,6 +51,10 @@ export interface EvmLeg {
   to?: Address;
   data?: Hex;
   value?: bigint;
+  /** In wei. The default is the minimum base fee plus the tip, which suffices only while the rollup is not congested. */
+  maxFeePerGas?: bigint;
+  /** The tip in wei, which buys priority in the mempool. The default is 0. */
+  maxPriorityFeePerGas?: bigint;
 }
 
 export interface EvmBundle {
@@ -61,7 +65,7 @@ export interface EvmBundle {
 }
 
 /** The fields of a transaction that the binding covers. */
-export interface BoundFields extends Omit<EvmLeg, "rollup" | "account" | "nonce"> {
+export interface BoundFields extends Pick<EvmLeg, "gas" | "to" | "data" | "value"> {
   chainId: bigint;
   from: Address;
   nonce: bigint;
@@ -91,11 +95,14 @@ export function evmBinding(networkId: Hex, { validUntil, conditions }: EvmBody, 
   return keccak256(encodeAbiParameters(BINDING, [networkId, validUntil, extra, bound]));
 }
 
-/** Signs every leg offline, at the fixed base fee. Throws a MalformedError that names the first invalid field. */
+/** Signs every leg offline. Throws a MalformedError that names the first invalid field. */
 export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle): Promise<SignedBundle> {
   // A deadline of 0 would denote a plain transaction.
   c.bigUint(1n, MAX_U64).write(bundle.validUntil, "bundle.validUntil");
   c.check(bundle.legs.length >= 1 && bundle.legs.length <= 16, "bundle.legs", "a list of 1..16 elements");
+  const cap = genesis.parameters.evmMaxItemGas;
+  const totalGas = bundle.legs.reduce((sum, { gas }) => sum + gas, 0n);
+  c.check(totalGas <= cap, "bundle.legs", `a list whose gas limits total at most ${cap}`);
   const conditions = (bundle.conditions ?? []).map((entry, i) => ({
     chainId: getEvmRollup(genesis, entry.rollup, `bundle.conditions[${i}].rollup`).evmChainId,
     kind: CONDITION_KINDS[entry.kind],
@@ -111,12 +118,14 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle): Promis
   });
 
   const accessList = [{ address: MARKER, storageKeys: [evmBinding(genesis.chainId, fields, legs)] }] as const;
-  const common = { type: "eip1559", maxFeePerGas: BASE_FEE, maxPriorityFeePerGas: 0n, accessList } as const;
   const signed: Hex[] = [];
-  for (const { account, chainId, nonce, gas, to, data, value } of legs) {
+  for (const { account, chainId, nonce, gas, to, data, value, maxFeePerGas, maxPriorityFeePerGas = 0n } of legs) {
     signed.push(
       await account.signTransaction({
-        ...common,
+        type: "eip1559",
+        maxFeePerGas: maxFeePerGas ?? MIN_BASE_FEE + maxPriorityFeePerGas,
+        maxPriorityFeePerGas,
+        accessList,
         chainId: Number(chainId),
         nonce: Number(nonce),
         gas,

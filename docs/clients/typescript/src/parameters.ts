@@ -41,7 +41,7 @@ export const parameters = c.refine(
     feePerKeyHeight: c.u64,
     evmGasPerSecond: range(1, 1_000_000_000),
     evmGasBurst: range(1, 1_000_000_000),
-    evmSlowPrecompiles: c.bool,
+    evmMaxItemGas: range(2 ** 24, 1_000_000_000),
     epochMs: range(500, 2 ** 48),
     stakeUnit: range(1, 0xffff_ffff),
     unbondingMs: range(1, 2 ** 48),
