@@ -80,7 +80,7 @@ ENCRYPTED_VALID_UNTIL = 2**53 - 1
 """The encrypted bundle's window limits a plaintext. One that expired earlier would be revealed without running."""
 GATEWAY_POLL_SECONDS = 0.2
 FEE_HEADROOM = 2
-"""The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A41)."""
+"""The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42)."""
 ENCRYPTED_FEE_HEADROOM = 16
 """The same for a plaintext, which would be revealed without running if the base fee exceeded its maximum fee."""
 

@@ -1,4 +1,4 @@
-"""The fees that the Ethereum methods report and the SDK offers once a rollup is congested (A41)."""
+"""The fees that the Ethereum methods report and the SDK offers once a rollup is congested (A42)."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ MAX_FEE_HISTORY_BLOCKS = 128
 
 
 def _suggest_tip(base_fee: int) -> int:
-    """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A41)."""
+    """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A42)."""
     return 0 if base_fee == MIN_BASE_FEE else base_fee // 8
 
 

@@ -156,9 +156,8 @@ def _add_fetches(suite: Suite) -> None:
     s.announce(s.others, s.batch(s.b)).wait(1000).expect()
 
     s = suite.negative("A lane that has forked is not fetched for a vote", "L6.6")
-    s.push(s.batch(s.b), (fork := s.chain(s.b, 2, item_count=1))[0]).wait(12).propose(s.block(1, None, fork[1])).wait(
-        1000
-    ).expect()
+    fork = s.chain(owner := s.choose_offender(s.b, s.c), 2, item_count=1)
+    s.push(s.batch(owner), fork[0]).wait(12).propose(s.block(1, None, fork[1])).wait(1000).expect()
 
     s = suite.case("A request is served from the tip down to its lowest position", "I14.1")
     s.push(*(lane := s.chain(s.a, 4))).receive(s.b, messages.GetBatches(s.a, lane[2].digest, 2, 3)).expect("batches")

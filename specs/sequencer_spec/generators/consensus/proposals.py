@@ -87,7 +87,9 @@ def _add_cuts(suite: Suite) -> None:
     s.submit(0).certify(NULLIFY, 1, 2, 3).expect_block(0, *s.own_batches)
 
     s = suite.negative("A forked lane is not advanced", "L8.1", leads=2)
-    s.push(batch := s.batch(s.a), s.batch(s.a, item_count=1), other := s.batch(s.b)).announce([s.b, s.c], batch)
+    owner = s.choose_offender(s.a, s.b, s.c)
+    peers = [peer for peer in s.others if peer != owner]
+    s.push(batch := s.batch(owner), s.batch(owner, item_count=1), other := s.batch(peers[0])).announce(peers, batch)
     s.certify(NULLIFY, 1).expect_block(0, other)
 
     s = suite.negative("A lane that a weak quorum reports as late gets no optimistic tip", "L8 P2", leads=2)

@@ -16,7 +16,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate, write_message
-from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, Proposal, Tip
@@ -66,6 +66,16 @@ class Scenario:
         self.run = Run(self.input)
         self.result = self.run.start
         return self
+
+    def choose_offender(self, *peers: int) -> int:
+        """Return the first peer that the validator would not accuse at once (K3), which the model does not do."""
+        validators = self.genesis.committee.validators
+
+        def find_first_accuser(peer: int) -> int:
+            account = validators[peer].account
+            return min(range(len(validators)), key=lambda index: hash_tagged(Tag.RANK, account, index.to_bytes(8)))
+
+        return next(peer for peer in peers if find_first_accuser(peer) != self.me)
 
     # Objects
 
