@@ -3,7 +3,8 @@
     uv run python -m scripts.benchmarks.hostile_bytecode [--gas N] [PROGRAM ...]
 
 The execution engine runs one block per program, with the smallest step budget, so each step is one slice. The steps
-include garbage collection, hashing the state and sealing the block. `full_block` consists of ether transfers.
+include garbage collection, hashing the state and sealing the block. `full_block` consists of ether transfers. A
+precompile call of more than 200,000 gas counts as one slice here, although a node runs it on another thread.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import argparse
 import gc
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from time import thread_time
+from time import process_time
 from typing import NamedTuple
 
 from scripts.benchmarks.coordinator_throughput import GENESIS
@@ -74,12 +75,12 @@ def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Meas
     engine.begin(make_child(engine.header), items)
     slices, is_done = [], False
     while not is_done:
-        start = thread_time()
+        start = process_time()
         is_done = engine.step(1)
-        slices.append(thread_time() - start)
-    start = thread_time()
+        slices.append(process_time() - start)
+    start = process_time()
     (block,) = engine.finish().evm_blocks
-    return Measurement(block, [*slices, thread_time() - start])
+    return Measurement(block, [*slices, process_time() - start])
 
 
 if __name__ == "__main__":

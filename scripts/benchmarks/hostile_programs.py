@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from typing import NamedTuple
 
 # fmt: off
@@ -74,6 +75,31 @@ _LARGE_CONTRACTS = tuple((_JUMP_ONCE + number.to_bytes(2)).ljust(MAX_CODE_BYTES,
 _COLLIDING_SLOT = op("MUL", GAS, 2**61 - 1)  # Python hashes integers modulo this prime.
 _SIGNATURE_R = 0x79BE667EF9DCBBAC55A06295CE870B07029BFCDB2DCE28D959F2815B16F81798
 _RECURSE = op("JUMPI", 64, op("LT", GAS, 5_000_000)) + call(op("ADDRESS")) + op("STOP")
+_P256_GENERATOR = (
+    0x6B17D1F2E12C4247F8BCE6E563A440F277037D812DEB33A0F4A13945D898C296,
+    0x4FE342E2FE1A7F9B8EE7EB4A7C0F9E162BCE33576B315ECECBB6406837BF51F5,
+)
+_BN254_GENERATORS = store(
+    1,
+    2,
+    0x198E9393920D483A7260BFB731FB5D25F1AA493335A9E71297E485B7AEF312C2,
+    0x1800DEEF121F1E76426A00665E5C4479674322D4F75EDADD46DEBD5CD992F6ED,
+    0x090689D0585FF075EC9E99AD690C3395BC4B313370B38EF355ACDADCD122975B,
+    0x12C85EA5DB8C6DEB4AAB71808DCB408FE3D1E7690C43D37B4CE6CC0166FA7DAA,
+)
+_BLS_INFINITY = b"\xc0".ljust(48, b"\0")
+_KZG_OPENING = b"\1" + sha256(_BLS_INFINITY).digest()[1:] + (5).to_bytes(32) + bytes(32) + 2 * _BLS_INFINITY
+
+
+def _map_to_bls_curve(group: int, offset: int) -> bytes:
+    """Return code that writes a point of the group G1 or G2 to memory."""
+    return op("MSTORE", 1_056, 7) + op("POP", op("STATICCALL", GAS, 15 + group, 1_024, 64 * group, offset, 128 * group))
+
+
+def _repeat_precompile(address: int, size: int, setup: bytes) -> Program:
+    """A call that fails uses up the gas, so the program then fails too."""
+    return Program(repeat(op("POP", op("STATICCALL", GAS, address, 0, size, 0, 0)), setup, 300_000))
+
 
 PROGRAMS = {
     "jumps": Program(repeat(op("JUMPDEST") * 1_000)),
@@ -110,4 +136,15 @@ PROGRAMS = {
     "large_modexp": Program(repeat(call(5, 1_152), store(512, 32, 512, *range(3**161, 3**161 + 33)), 500_000)),
     "ecadd": Program(repeat(call(6, 128), store(1, 2, 1, 2))),
     "ecmul": Program(repeat(call(7, 96), store(1, 2, MAX_WORD))),
+    "ecpairing": _repeat_precompile(8, 192, _BN254_GENERATORS),
+    "blake2": _repeat_precompile(9, 213, store(250_000 << 224)),
+    "point_evaluation": _repeat_precompile(10, 192, store_code(_KZG_OPENING)),
+    "bls_g1_add": _repeat_precompile(11, 256, _map_to_bls_curve(1, 0) + _map_to_bls_curve(1, 128)),
+    "bls_g1_msm": _repeat_precompile(12, 160, _map_to_bls_curve(1, 0) + op("MSTORE", 128, MAX_WORD)),
+    "bls_g2_add": _repeat_precompile(13, 512, _map_to_bls_curve(2, 0) + _map_to_bls_curve(2, 256)),
+    "bls_g2_msm": _repeat_precompile(14, 288, _map_to_bls_curve(2, 0) + op("MSTORE", 256, MAX_WORD)),
+    "bls_pairing": _repeat_precompile(15, 384, _map_to_bls_curve(1, 0) + _map_to_bls_curve(2, 128)),
+    "bls_map_to_g1": _repeat_precompile(16, 64, store(0, 7)),
+    "bls_map_to_g2": _repeat_precompile(17, 128, store(0, 7, 0, 9)),
+    "p256_verify": _repeat_precompile(0x100, 160, store(3**161, 3**160, 3**159, *_P256_GENERATOR)),
 }

@@ -198,7 +198,7 @@ def test_A34_hostile_program_is_included_and_runs_in_slices(name: str) -> None:
     program = PROGRAMS[name]
     assert all(len(code) <= MAX_CODE_BYTES for code in program.contracts.values())
     is_large = name.startswith(("large", "calls_to")) or name in ("sha256", "ripemd160")
-    gas = 2_700_000 if is_large else 5_300_000 if name == "logs_in_a_deep_call" else 400_000
+    gas = 2_700_000 if is_large else 5_300_000 if name == "logs_in_a_deep_call" else 1_200_000
     block, slices = measure(program.contracts, [gas])
     (receipt,) = block.transactions
     assert receipt.is_success
