@@ -2,7 +2,8 @@
 //!
 //! Python never runs on the coroutine's stack. The coroutine suspends instead, and `Run::step` does what it asks.
 
-use std::{cell::Cell, sync::mpsc, thread};
+use std::cell::{Cell, RefCell};
+use std::{collections::BTreeMap, sync::mpsc, thread};
 
 use corosensei::Yielder;
 use revm::primitives::{Address, B256};
@@ -33,6 +34,8 @@ pub struct Host<'a> {
     /// The slice ends when all frames together have less gas than this.
     slice_end: Cell<u64>,
     trace_bytes_left: Cell<usize>,
+    /// revm does not cache these, and a read takes far longer than the 20 gas of BLOCKHASH pay for.
+    pub block_hashes: RefCell<BTreeMap<u64, B256>>,
 }
 
 impl<'a> Host<'a> {
@@ -43,6 +46,7 @@ impl<'a> Host<'a> {
             gas_of_callers: Cell::new(0),
             slice_end: Cell::new(gas.saturating_sub(gas_per_slice)),
             trace_bytes_left: Cell::new(trace_bytes),
+            block_hashes: RefCell::default(),
         }
     }
 
