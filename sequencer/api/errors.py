@@ -176,7 +176,8 @@ def explain_decryption_abort(reason: str) -> str:
     if code == "BAD_CIPHERTEXT":
         return "Its ciphertext was invalid. Check the program that encrypted it, and sign and send it again."
     remedy = _PLAINTEXT_REMEDIES.get(detail, "Correct the plaintext")
-    return f"The plaintext is now public but was not admitted ({detail}). {remedy}, and sign and send it again."
+    cause = describe_code(detail)
+    return f"The plaintext is now public but was not admitted ({cause}). {remedy}, and sign and send it again."
 
 
 _ABORTS = {
@@ -214,6 +215,21 @@ def explain_abort(reason: str) -> str:
     if code in ("WRONG_RECIPIENTS", "BAD_CIPHERTEXT", "BAD_PLAINTEXT"):
         return explain_decryption_abort(reason)
     return _ABORTS[code].format(detail) if code in _ABORTS else f"The bundle failed: {describe_code(reason)}."
+
+
+def describe_rejection(reason: str, path: str, detail: str) -> str:
+    """Return in words why a transaction is not admitted, with the offending field."""
+    return f"{describe_code(reason)} at {path}" + (f": {detail}" if detail else "")
+
+
+def explain_error(message: str, data: Mapping[str, object]) -> str:
+    """Return the message of a JSON-RPC error with the code of a rejection or a failed preflight in words."""
+    reason, path = str(data.get("reason")), str(data.get("path"))
+    if message.startswith(prefix := f"{reason} at {path}"):
+        return f"the transaction was rejected: {describe_rejection(reason, path, '')}{message.removeprefix(prefix)}"
+    if message == f"{data.get('detail')}: {reason}":
+        return f"{data['detail']}: {explain_abort(reason)}"
+    return message
 
 
 def describe_failure(failure: str) -> str:

@@ -162,8 +162,9 @@ def simulate(
 ) -> None:
     """Predict a bundle's outcome without sending it.
 
-    The bundle is written as for `bundle send`. The exit code is 1 if it would abort.
+    The bundle is written as for `bundle send`. The exit code is 1 if it would abort or not be admitted.
     """
+    from sequencer.api.errors import describe_rejection
     from sequencer.cli.wallet import is_signed, run_with_wallet
 
     transaction = draft = _read_draft(source)
@@ -177,6 +178,9 @@ def simulate(
     response = call_node(url, "seq_simulateBundle", {"transaction": transaction})
     if not as_json:
         response["failures"] = list(map(format_failure, response["failures"]))
+        if rejection := response.pop("rejection"):
+            text = describe_rejection(rejection["reason"], rejection["path"], rejection["detail"])
+            response |= {"reason": "", "rejection": text}
     print_outcome(response, as_json)
 
 

@@ -108,9 +108,9 @@ def explain_reason(result: Mapping[str, object]) -> dict[str, object]:
 
 
 def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
-    """Print the result of a transaction, and exit with 1 if it aborted or would abort."""
+    """Print the result of a transaction, and exit with 1 if it aborted, would abort or would not be admitted."""
     print_result(result if as_json else explain_reason(result), as_json)
-    if result.get("status") == "aborted" or result.get("predicted_status") == "abort":
+    if result.get("status") == "aborted" or result.get("predicted_status") in ("abort", "inadmissible"):
         raise Exit(ExitCode.CHECK_FAILED)
 
 

@@ -138,7 +138,7 @@ def run_guarded(command: Callable[[], None], *, as_json: bool) -> int:
         if not isinstance(cause, SequencerError | OSError | KeyboardInterrupt):
             raise
         message = _format_error(cause)
-        print_diagnostic(f"error: {message}", style="red")
+        print_diagnostic(f"error: {message if as_json else _explain_error(cause)}", style="red")
         if as_json:
             identity = {"id": "0x" + cause.bundle_id.hex()} if hasattr(cause, "bundle_id") else {}
             print_json({"error": get_reason(cause), "message": message, **identity})
@@ -167,6 +167,16 @@ def _format_error(error: BaseException) -> str:
     if isinstance(error, OSError) and error.filename and error.strerror:
         return f"{error.filename}: {error.strerror}"
     return str(error).strip() or type(error).__name__
+
+
+def _explain_error(error: BaseException) -> str:
+    """Return an error's message without the codes that only programs need."""
+    if not hasattr(error, "data"):  # Importing the SDK would slow down a mere usage error.
+        return _format_error(error)
+    from sequencer.api.errors import explain_error
+    from sequencer.sdk.errors import ResponseError
+
+    return explain_error(error.message, error.data) if isinstance(error, ResponseError) else _format_error(error)
 
 
 def reject_options(explanation: str, **options: object) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from sequencer.api import methods
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, describe_rejection
 from sequencer.api.results import AccountResponse
 from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.chain.genesis import Genesis
@@ -108,7 +108,7 @@ def encrypt_item(
     # The network would charge for the encrypted bundle before it could find these faults.
     plaintext = check_plaintext(item, bundle, genesis.item_rules, verify_ed25519)
     if isinstance(plaintext, Rejection):
-        message = f"encrypt: {plaintext.reason.value} at {plaintext.path}: {plaintext.detail}"
+        message = f"encrypt: {describe_rejection(plaintext.reason.value, plaintext.path, plaintext.detail)}"
         raise LocalError(message, check="encrypt.plaintext")
     signed = sign_bundle(bundle, [payer])
     if len(signed.item_bytes) > MAX_ITEM_BYTES:

@@ -84,6 +84,6 @@ class DecryptionError(ClientError):
 
     def __init__(self, receipt: VerifiedReceipt) -> None:
         subject = f"encrypted bundle 0x{receipt.bundle_id.hex()}"
-        super().__init__(f"{subject} aborted with {receipt.reason}. {explain_decryption_abort(receipt.reason)}")
+        super().__init__(f"{subject} aborted. {explain_decryption_abort(receipt.reason)}")
         self.receipt = receipt
         self.reason = receipt.reason

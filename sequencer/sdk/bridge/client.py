@@ -8,7 +8,7 @@ from typing import Self, TypeAlias
 
 import anyio
 
-from sequencer.api.errors import explain_abort
+from sequencer.api.errors import describe_rejection, explain_abort
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
@@ -87,7 +87,8 @@ class Bridge:
         """Queue a signed item on the L1 (B8). Raise `LocalError` before paying if the network would ignore it."""
         checked = check_forced_item(item, self.client.genesis.item_rules, verify_ed25519)
         if isinstance(checked, Rejection):
-            raise LocalError(f"the item cannot be forced: {checked.reason.value} at {checked.path}: {checked.detail}")
+            problem = describe_rejection(checked.reason.value, checked.path, checked.detail)
+            raise LocalError(f"the item cannot be forced: {problem}")
         return await self.contract.force(key, item)
 
     async def force_bundle(

@@ -203,7 +203,7 @@ async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(
             await client.transact(large, ALICE, encrypt=True)
         with pytest.raises(LocalError, match="must not address the system"):
             await client.transact(BundleBuilder(client.genesis).add_payment(ALICE, BOB.address, 1), ALICE, encrypt=True)
-        with pytest.raises(LocalError, match="BAD_SIGNATURE"):
+        with pytest.raises(LocalError, match="bad signature"):
             await client.encrypt(SignedBundle(swap.bundle, swap.signatures[::-1]), ALICE)
         with pytest.raises(LocalError, match="payer: pass the account"):
             await client.send_and_wait(swap, encrypt=True)

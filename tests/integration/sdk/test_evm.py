@@ -114,7 +114,7 @@ async def test_encrypted_calls_stay_off_the_wire_and_get_ordinary_outcomes_and_r
 
     with pytest.raises(RevertedError, match="Token: insufficient balance"):
         await client.transact(pay("evm-a", token, 1_000, 100_000), encrypt=True, payer=payer)
-    with pytest.raises(DecryptionError, match="SEQUENCE_GAP"):
+    with pytest.raises(DecryptionError, match="sequence gap"):
         await client.transact(replace(calls[0], nonce=10**6), encrypt=True, payer=payer)
     with pytest.raises(LocalError, match=r"calls\[0\].gas"):
         await client.transact(pay("evm-a", token, 1), encrypt=True, payer=payer)
@@ -198,7 +198,7 @@ def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetPr
         "0x" + OWNER.hex(),
     )
     assert "needs --gas-limit" in devnet.run(*command).stderr
-    assert "SEQUENCE_GAP" in devnet.run(*command, "--nonce", "1000000", "--gas-limit", "30000").stderr
+    assert "sequence gap" in devnet.run(*command, "--nonce", "1000000", "--gas-limit", "30000").stderr
     result = devnet.run_json(*command, "--gas-limit", "30000", "--genesis", devnet.ready["genesis"])
     trace = devnet.call(devnet.ready["rpc"], "seq_getBundleReceipt", id=result["encrypted_id"])
     assert (result["status"], result["id"], result["fee"]) == ("committed", trace["plaintext_id"], trace["fee"])
