@@ -18,6 +18,7 @@ from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome, SignedItem, verify_proof
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
@@ -146,7 +147,8 @@ class Arbitrage:
         # Verification needs only the proof and the genesis, and raises an error if it fails.
         proof = await self.evm.fetch_proof(item)
         receipt = verify_proof(proof, self.session.client.light, item.hashes)
-        self.session.log(f"  {name}: {receipt.status.name} {outcome.error or ''}".rstrip())
+        status = "committed" if receipt.status is Status.COMMIT else f"aborted by {outcome.error}"
+        self.session.log(f"  {name}: {status}")
         self.session.log(f"    0x{item.id.hex()}, proof of {len(proof):,} bytes verified offline")
         return outcome
 

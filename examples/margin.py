@@ -13,6 +13,7 @@ from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
@@ -91,7 +92,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
             "release": await find_error(evm, market.make_release(remote, 1, key=BORROWER_KEY)),
         }
         for name, error in errors.items():
-            log(f"  {name}: {error or 'COMMIT'}")
+            log(f"  {name}: {error or 'committed'}")
 
         log(f"\nGold falls to {SAFE_PRICE}. A cover of 120% is still enough.")
         await client.publish_price(SAFE_PRICE * UNIT, key=ORACLE_KEY)
@@ -101,7 +102,8 @@ async def run(session: ExampleSession) -> dict[str, object]:
         item = (await client.publish_price(LOW_PRICE * UNIT, key=ORACLE_KEY))[0].item
         assert item is not None
         receipt = verify_proof(await evm.fetch_proof(item), session.client.light, item.hashes)
-        log(f"  0x{item.id.hex()}: {receipt.status.name} on both chains at height {receipt.height}, verified offline")
+        status = "committed" if receipt.status is Status.COMMIT else "aborted"
+        log(f"  0x{item.id.hex()}: {status} on both chains at height {receipt.height}, verified offline")
         closed = await report()
 
         await evm.send_bundle(

@@ -15,10 +15,11 @@ from typing import TypeAlias
 import trio
 
 from sequencer.api import methods
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, explain_abort
 from sequencer.api.results import StateResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
@@ -36,6 +37,13 @@ MAX_WAIT_SECONDS = 30.0
 POLL_SECONDS = 0.05
 
 
+def describe_outcome(receipt: VerifiedReceipt) -> str:
+    """Say whether and where a bundle committed, or why it aborted."""
+    if receipt.status is Status.COMMIT:
+        return f"committed at height {receipt.height}"
+    return f"aborted at height {receipt.height}. {explain_abort(receipt.reason)}"
+
+
 @dataclass(frozen=True, slots=True)
 class BundleResult:
     """The verified receipt of a bundle."""
@@ -46,7 +54,7 @@ class BundleResult:
 
     @property
     def outcome(self) -> str:
-        """COMMIT, or ABORT with its reason."""
+        """COMMIT, or ABORT with the code of its reason, for `--json`."""
         return f"{self.receipt.status.name} {self.receipt.reason}".rstrip()
 
 
@@ -135,7 +143,7 @@ class ExampleSession:
     def report(self, sent: BundleResult) -> None:
         """Log a bundle's outcome and the certificate that proves it."""
         receipt = sent.receipt
-        self.log(f"  {receipt.bundle_id.hex()[:16]}…: {sent.outcome} at height {receipt.height}")
+        self.log(f"  {receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}")
         signers = len(receipt.signers)
         self.log(
             f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}"

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Mapping
 from dataclasses import asdict, astuple, dataclass
 
-from examples.session import ExampleSession, run_as_script, run_example
+from examples.session import ExampleSession, describe_outcome, run_as_script, run_example
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import AtLeast, NonceIs
 from sequencer.protocol.items.outcome import Status
@@ -153,15 +153,15 @@ def describe(result: Attempt) -> str:
         (name, *map(str, astuple(holdings))) for name, holdings in (("before", result.before), ("after", result.after))
     ]
     receipt = result.receipt
-    outcome = f"{receipt.status.name} {receipt.reason}".rstrip()
+    signers = len(receipt.signers)
     return "\n".join(
         [
             *(
                 "  " + "".join(f"{cell:>14}" if column else f"{cell:<8}" for column, cell in enumerate(row))
                 for row in rows
             ),
-            f"  receipt of {receipt.bundle_id.hex()[:16]}…: {outcome} at height {receipt.height}, verified against",
-            f"  {len(receipt.signers)} validators' signatures on the commitment of height {receipt.certified_height}",
+            f"  {receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}",
+            f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}",
             *(f"  {failure}" for failure in result.failures),
         ]
     )

@@ -224,6 +224,25 @@ async def test_bundle_simulate_predicts_the_outcome_without_sending(shell: Shell
     assert shell.node.submissions == 0
 
 
+async def test_rejections_are_printed_in_words(shell: Shell) -> None:
+    path = shell.directory / "rejected.json"
+    draft = json.loads(EXAMPLE_DRAFT)
+    draft["legs"][1]["conditions"][0]["low"] = str(2**63)
+    path.write_text(json.dumps(draft))
+    preflight = await shell.run("bundle", "send", str(path), "--preflight", "--rpc", shell.url)
+    assert preflight.err.endswith("beta refused condition 0 of leg 1: the amount is too low.\n")
+
+    await shell.run("bundle", "send", str(path), "--rpc", shell.url)
+    path.write_text(json.dumps(json.loads(EXAMPLE_DRAFT) | {"sequence": 0}))
+    sent = await shell.run("bundle", "send", str(path), "--rpc", shell.url)
+    simulated = await shell.run("bundle", "simulate", str(path), "--rpc", shell.url)
+    assert (sent.status, simulated.status) == (2, 1)
+    for text in (sent.err, simulated.out):
+        assert "sequence used at $.sequence" in text
+        assert "SEQUENCE_USED" not in text
+        assert "(code " not in text
+
+
 async def test_preflight_rejects_only_a_bundle_that_would_abort(shell: Shell) -> None:
     path = shell.directory / "checked.json"
     draft = json.loads(EXAMPLE_DRAFT)
@@ -355,7 +374,7 @@ async def test_example_swap_leaves_balances_unchanged_on_abort(shell: Shell) -> 
 async def test_example_swap_prints_both_outcomes(shell: Shell) -> None:
     command = await shell.run("example", "swap", "--rpc", shell.url)
     assert command.status == 0
-    for text in ("COMMIT at height", "ABORT NO:beta:TOO_LOW", "at least 1000000000000000", "passed"):
+    for text in ("committed at height", "beta refused condition 0 of leg 1", "at least 1000000000000000", "passed"):
         assert text in command.out, command.out
 
 
