@@ -172,7 +172,7 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
         if bool(self.chain_id) != (self.vm in (EVM_VM, ANVIL_VM)):
             raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
-        if self.chain_id and bool(self.executors) != (self.has_execution_client):
+        if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
             raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
