@@ -1,0 +1,75 @@
+"""Compare the CPU time of an ERC-20 transfer on one saturated validator with that on anvil, which must be on PATH.
+
+    uv run python -m scripts.benchmarks.anvil_baseline [--rate N] [--json]
+
+Both get the same accounts and signed transactions. anvil receives them in batches of 100 and mines a block after each.
+It has no consensus and writes nothing to disk.
+"""
+
+from __future__ import annotations
+
+import argparse
+import statistics
+from collections.abc import Sequence
+
+import psutil
+
+from sequencer.api.contracts import load_contract
+from sequencer.cli.output import print_result
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.evm_bundle import EvmItem
+from sequencer.testing.bench import erc20
+from sequencer.testing.bench.network import bench_network, measure_verify_us
+from sequencer.testing.devnet.anvil import run_l1_anvil
+from sequencer.testing.load.generator import Phase
+from sequencer.testing.rpc import call, call_batch
+
+ACCOUNTS = 2_000
+BLOCKS, BLOCK_SIZE = 30, 100
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("--rate", type=int, default=2_000, help="transfers per second that saturate the validator")
+    parser.add_argument("--json", action="store_true")
+    options = parser.parse_args()
+    with bench_network("erc20", ACCOUNTS, validators=1) as network:
+        report = network.run(Phase(options.rate, 8))
+    node_v = 1e6 * report.cpu_seconds / report.load.final / report.verify_us
+    anvil_v = measure_anvil(network.genesis.rollups[0], network.keys)
+    result = {"validator_v_per_tx": node_v, "anvil_v_per_tx": anvil_v, "ratio": node_v / anvil_v}
+    print_result({name: round(value, 2) for name, value in result.items()}, options.json)
+
+
+def measure_anvil(rollup: Rollup, keys: Sequence[bytes]) -> float:
+    """Return anvil's CPU time per transfer, in Ed25519 verifications."""
+    traffic, token = erc20.TokenTraffic(rollup, keys), f"0x{erc20.TOKEN_ADDRESS.hex()}"
+    items = (traffic.make(number, 1).item_bytes for number in range(BLOCKS * BLOCK_SIZE))
+    transactions = [[f"0x{decode(item, EvmItem, 'item').transactions[0].hex()}"] for item in items]
+    with run_l1_anvil() as (url, pid):
+        call(url, "evm_setIntervalMining", 0)
+        call(url, "anvil_setChainId", rollup.chain_id)
+        call(url, "anvil_setCode", token, f"0x{load_contract('Token').deployed_bytecode.hex()}")
+        call_batch(url, "anvil_setBalance", [[f"0x{each.hex()}", hex(erc20.BALANCE)] for each in traffic.addresses], 60)
+        slots = [[token, hex(erc20.get_balance_slot(each)), f"0x{erc20.BALANCE:064x}"] for each in traffic.addresses]
+        call_batch(url, "anvil_setStorageAt", slots, 60)
+        call(url, "evm_mine")
+        start, verify_us = read_cpu_seconds(pid), []
+        for first in range(0, len(transactions), BLOCK_SIZE):
+            sent = call_batch(url, "eth_sendRawTransaction", transactions[first : first + BLOCK_SIZE], 60)
+            call(url, "evm_mine")
+            verify_us.append(measure_verify_us(12))
+        seconds = read_cpu_seconds(pid) - start
+        assert call(url, "eth_getTransactionReceipt", sent[-1]["result"])["status"] == "0x1"
+    return 1e6 * seconds / len(transactions) / statistics.fmean(verify_us)
+
+
+def read_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process and its children."""
+    parent = psutil.Process(pid)
+    return float(sum(sum(each.cpu_times()[:2]) for each in (parent, *parent.children(recursive=True))))
+
+
+if __name__ == "__main__":
+    main()
