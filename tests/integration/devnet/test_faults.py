@@ -176,7 +176,12 @@ def test_pytest_plugin_loads_nothing_else() -> None:
     program = "import sys, sequencer.testing.devnet.pytest_plugin; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     loaded = {name for name in modules if name.startswith(("sequencer", "p2p", "trio"))}
-    assert loaded == {"sequencer", "sequencer.testing", "sequencer.testing.devnet", "sequencer.testing.devnet.pytest_plugin"}
+    assert loaded == {
+        "sequencer",
+        "sequencer.testing",
+        "sequencer.testing.devnet",
+        "sequencer.testing.devnet.pytest_plugin",
+    }
 
 
 @pytest.mark.slow
