@@ -1,7 +1,7 @@
 """Admission, outcomes, gas budgets, base fees and blocks on embedded EVM rollups (evm.md, A31-A34 and A42).
 
 The EVM itself is specified by ethereum/execution-specs. This module therefore runs only transfers to accounts without
-code, which spend exactly their minimum gas and cannot revert.
+code, unless a subclass of `EvmRollup` describes what some code does.
 """
 
 from collections.abc import Iterable, Sequence
@@ -108,6 +108,17 @@ def fake_exponential(factor: int, numerator: int, denominator: int) -> int:
     return sum(terms) // denominator
 
 
+class Execution(NamedTuple):
+    """The result of running a leg."""
+
+    failure: str
+    """REVERT, HALT, or empty for a success."""
+    gas_spent: int
+    """The gas before refunds, but at least the minimum gas."""
+    gas_used: int
+    """The gas that the sender has paid for."""
+
+
 class Receipt(NamedTuple):
     """A transaction in a block, with the gas that its sender paid for."""
 
@@ -170,17 +181,24 @@ class EvmRollup:
         self.credit(leg.sender, -gas * (burned + priority_fee))
         self.credit(COINBASE, gas * priority_fee)
 
-    def transfer(self, leg: Transaction) -> int:
-        """Run a leg whose sender can afford it, and return the gas that it pays for."""
+    def run(self, leg: Transaction) -> Execution:
+        """Run a leg whose sender can afford it, as Ethereum does."""
         self.credit(leg.sender, 0, nonces=1)
         refund = sum(self._delegate(each) for each in leg.authorizations)
-        if not leg.to or int.from_bytes(leg.to) in PRECOMPILES or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH:
-            raise NotImplementedError("the transaction needs an EVM interpreter")
-        gas = max(leg.intrinsic_gas - min(refund, leg.intrinsic_gas // 5), leg.floor_gas)
-        self.pay(leg, gas)
-        self.credit(leg.sender, -leg.value)
-        self.credit(leg.to, leg.value)
-        return gas
+        is_precompile = int.from_bytes(leg.to) in PRECOMPILES
+        has_code = not leg.to or is_precompile or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH
+        failure, gas = self.run_code(leg, leg.gas - leg.intrinsic_gas) if has_code else ("", 0)
+        spent = leg.intrinsic_gas + gas
+        used = max(spent - min(refund, spent // 5), leg.floor_gas)
+        self.pay(leg, used)
+        if not failure:
+            self.credit(leg.sender, -leg.value)
+            self.credit(leg.to, leg.value)
+        return Execution(failure, max(spent, leg.floor_gas), used)
+
+    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
+        """Run code that earns no refund with this much gas. Return its failure, if any, and the gas that it spent."""
+        raise NotImplementedError("the transaction needs an EVM interpreter")
 
     def _delegate(self, authorization: Authorization) -> int:
         """Apply an authorization unless it is invalid, and return the gas that it refunds (EIP-7702)."""
@@ -262,22 +280,25 @@ class Origin(Enum):
 class EvmNetwork:
     """A network that has only embedded EVM rollups and one epoch. Fee balances pay only for encrypted bundles."""
 
-    def __init__(self, genesis: Genesis) -> None:
+    def __init__(self, genesis: Genesis, rollup_type: type[EvmRollup] = EvmRollup) -> None:
         self.parameters = genesis.parameters
         self.committee, self.accounts = genesis.committee, FeeAccounts(genesis)
-        self.rollups = {each.id: EvmRollup(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
-        self.rollups_by_chain = {each.chain_id: self.rollups[each.id] for each in genesis.rollups}
+        self.rollups = {each.id: rollup_type(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
+        self.rollups_by_chain = {each.chain_id: each for each in self.rollups.values()}
         self.system = {f"gas/{key}/{name}": 0 for key in (ENCRYPTED_BUDGET, *self.rollups) for name in ("debt", "time")}
         self.system["state_bytes"] = sum(_measure(each.state) for each in genesis.rollups)
         self.system["state_bytes"] += FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
 
     def admit_encrypted(self, items: Iterable[CheckedItem], height: Height, time_ms: int) -> Decryption:
         """Admit a block's encrypted bundles before any of its items (H6)."""
-        decryption = Decryption(items, self.committee)
-        gas = self.parameters.evm_gas_burst - self._get_debt(ENCRYPTED_BUDGET, time_ms)
+        decryption, gas = Decryption(items, self.committee), self.get_encrypted_gas(time_ms)
         room = self.parameters.max_state_bytes - self.system["state_bytes"]
         self.system["state_bytes"] += decryption.admit(self.accounts, height, gas, room)
         return decryption
+
+    def get_encrypted_gas(self, time_ms: int) -> int:
+        """Return the gas budget of encrypted bundles (A34)."""
+        return self.parameters.evm_gas_burst - self._get_debt(ENCRYPTED_BUDGET, time_ms)
 
     def _get_debt(self, budget: int, time_ms: int) -> int:
         """A34."""
@@ -305,22 +326,26 @@ class EvmNetwork:
         if refusal := self._check_admission(item, legs, time_ms, origin):
             return Status.INADMISSIBLE, refusal.value
         size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}
-        gas_used: list[int] = []
-        reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, gas_used)
+        executions: list[Execution] = []
+        reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, executions)
         growth = self._measure() - size
         is_full = growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes
-        if not reason and is_full and origin is not Origin.FORCED:
+        is_full = is_full and origin is not Origin.FORCED
+        if not reason and is_full:
             reason = Reason.STATE_FULL.value
-        if reason:
-            gas_used = [leg.min_gas for leg in item.transactions]
+        spent = [each.gas_spent for each in executions] + [leg.min_gas for _, leg in legs[len(executions) :]]
+        paid = [each.gas_used for each in executions]
+        keeps_result = item.terms.valid_until == 0 and any(each.failure for each in executions) and not is_full
+        if reason and not keeps_result:
+            paid = spent
             for rollup, state in before.items():
                 rollup.state = state
-            for rollup, leg in legs:
+            for (rollup, leg), gas in zip(legs, spent, strict=True):
                 rollup.credit(leg.sender, 0, nonces=1)
-                rollup.pay(leg, leg.min_gas)
-        for key, leg, gas in zip(item.rollups, item.transactions, gas_used, strict=True):
-            self.rollups[key].included.append(Receipt(leg, not reason, gas))
-            self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else key, leg.min_gas, time_ms)
+                rollup.pay(leg, gas)
+        for index, (rollup, leg) in enumerate(legs):
+            rollup.included.append(Receipt(leg, not reason, paid[index]))
+            self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else item.rollups[index], spent[index], time_ms)
         self.system["state_bytes"] += self._measure() - size
         return Status.ABORT if reason else Status.COMMIT, reason
 
@@ -363,10 +388,14 @@ class EvmNetwork:
                 return f"NO:{rollup.name}:CONDITION@conditions[{index}]"
         return ""
 
-    def _run(self, legs: Sequence[tuple[EvmRollup, Transaction]], gas_used: list[int]) -> str:
-        """Run the legs in order, list their gas, and return the reason of the first failure if there is one (A32)."""
+    def _run(self, legs: Sequence[tuple[EvmRollup, Transaction]], executions: list[Execution]) -> str:
+        """Run the legs in order, append their results, and return the reason of the first failure if any (A32)."""
         for index, (rollup, leg) in enumerate(legs):
+            if rollup.get_account(leg.sender).nonce != leg.nonce:
+                return f"NO:{rollup.name}:NONCE@legs[{index}]"
             if rollup.get_account(leg.sender).balance < leg.gas * leg.max_fee + leg.value:
                 return f"NO:{rollup.name}:INSUFFICIENT@legs[{index}]"
-            gas_used.append(rollup.transfer(leg))
+            executions.append(rollup.run(leg))
+            if executions[-1].failure:
+                return f"NO:{rollup.name}:{executions[-1].failure}@legs[{index}]"
         return ""

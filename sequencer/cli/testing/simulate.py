@@ -51,6 +51,10 @@ def simulate(
         Literal["never", "mixed", "always"] | None,
         Option(help="Which seeds have encrypted bundles (default mixed: two seeds in five)."),
     ] = None,
+    evm: Annotated[
+        Literal["never", "mixed", "always"] | None,
+        Option(help="Which seeds have EVM rollups (default mixed: about one seed in four)."),
+    ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
@@ -70,7 +74,7 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
     minimized, and replay files are written to .sequencer/replays.
     """
-    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external, epochs, encrypted)
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm)
     campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
@@ -105,15 +109,21 @@ class NetworkFlags:
     external: Literal["never", "mixed", "always"] | None
     epochs: Literal["never", "mixed", "always"] | None
     encrypted: Literal["never", "mixed", "always"] | None
+    evm: Literal["never", "mixed", "always"] | None
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
+        from sequencer.protocol.ethereum import native
         from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS
         from sequencer.testing.simulation.options import SimulationOptions
 
         base = defaults or SimulationOptions(DEFAULT_VALIDATORS, external="mixed", epochs="mixed", encrypted="mixed")
+        evm = self.evm or ("mixed" if defaults is None else defaults.evm)
+        if self.evm is None and defaults is None and native.LOAD_ERROR is not None:
+            print_diagnostic(f"Simulating without EVM rollups: {native.LOAD_ERROR}")
+            evm = "never"
         powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
         faults, behaviours = base.faults, base.behaviours
         if self.faults == "none":
@@ -134,6 +144,7 @@ class NetworkFlags:
             external=self.external or base.external,
             epochs=self.epochs or base.epochs,
             encrypted=self.encrypted or base.encrypted,
+            evm=evm,
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:

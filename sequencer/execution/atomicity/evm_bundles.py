@@ -103,6 +103,7 @@ class EvmRunner:
                 return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
         read, time_ms = self.system.get_amount, self.block.time_ms
         for rollup in () if is_decrypted else bundle.rollups:  # A block has set aside the gas of a plaintext (H6).
+            # mutant: evm_gas_budget_ignored
             if gas_budget.get_available_gas(read, rollup, time_ms, self.config.parameters) <= 0:
                 return Rejection(Reason.GAS_FULL, "item")
         return None
@@ -123,6 +124,7 @@ class EvmRunner:
         if outcome is COMMIT or (has_failed_alone and self._has_room(growth)):
             charged = [each.gas_used for each in executions]
         else:
+            # mutant: evm_abort_reverts_one_rollup
             for vm, checkpoint in checkpoints.items():
                 vm.revert(checkpoint)
             for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):

@@ -27,6 +27,7 @@ def compute_next_base_fee(parent: Header, parameters: Parameters) -> int:
 def encode_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> bytes:
     """Return the extra data of the block after `parent`, which is its excess without leading zeros."""
     target = _get_target(parameters)
+    # mutant: evm_excess_forgotten
     excess = max(0, _read_excess(parent) + gas_used - target * (timestamp - parent.timestamp))
     excess = min(excess, _get_tolerance(parameters) + MAX_EXPONENT * ADJUSTMENT_SECONDS * target)
     return excess.to_bytes((excess.bit_length() + 7) // 8)

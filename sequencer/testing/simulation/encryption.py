@@ -15,7 +15,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto import pvss
 from sequencer.protocol.crypto.signatures import Signer
-from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, Operation
 from sequencer.protocol.items.encrypted_bundle import compute_label, make_encrypted_bundle
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Digest, Height
@@ -77,6 +77,8 @@ class EncryptingClients(Observer):
         """By the id of the encrypted bundle."""
         self.secrets: dict[Digest, bytes] = {}
         """The `secret` of each submission. `SecrecyChecker` removes those that a finalized block has admitted."""
+        self.payer = workload.accounts[0]
+        """The account that pays for encrypted Ethereum transactions."""
         self._scheduler = scheduler
         self._rng = rng
         self._workload = workload
@@ -113,6 +115,12 @@ class EncryptingClients(Observer):
                 sent = self._workload.sign_bundle(self._encrypt(signed, defect))
             self._sent_as[signed.id] = sent
         return self._sent_as[signed.id]
+
+    def encrypt_transactions(self, item: bytes, header: BundleHeader, gas: int) -> SignedBundle:
+        """Return a correct encrypted bundle for an item of Ethereum transactions."""
+        bundle = make_encrypted_bundle(item, header, self._recipients, self._rng.randbytes(32), gas)
+        self.submissions[bundle.id], self.secrets[bundle.id] = Submission(bundle, item, item), item
+        return self._workload.sign_bundle(bundle)
 
     def _encrypt(self, signed: SignedBundle, defect: str = "") -> Bundle:
         submission = self._make_submission(signed, defect)

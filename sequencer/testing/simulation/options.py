@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum import native
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
@@ -65,6 +66,12 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
     )
 
 
+def draw_gas_budget(rng: random.Random, parameters: Parameters) -> Parameters:
+    """Return the parameters with gas budgets that the simulated users usually exhaust."""
+    rate, burst = rng.choice((60_000, 60_000, 120_000, 10**7)), rng.choice((50_000, 200_000))
+    return replace(parameters, evm_gas_per_second=rate, evm_gas_burst=burst)
+
+
 class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """The settings that all seeds of a campaign share."""
 
@@ -86,6 +93,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Which seeds have short epochs and a changing committee. "mixed" selects the seeds that leave 2 modulo 3."""
     encrypted: Literal["never", "mixed", "always"] = "never"
     """Which seeds have encrypted bundles. "mixed" selects the seeds that leave 3 or 4 modulo 5."""
+    evm: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have EVM rollups. "mixed" selects the seeds that leave 1 or 4 modulo 7 and have no L1."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
@@ -106,9 +115,13 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         is_chosen = any(BEHAVIOURS[name].needs_encrypted for name in self.behaviours)
         return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
 
+    def has_evm(self, seed: int) -> bool:
+        """Return whether the seed has EVM rollups. They start with ether, which a network with an L1 must not."""
+        return self.evm == "always" or (self.evm == "mixed" and seed % 7 in (1, 4) and not self.has_l1(seed))
+
     def has_l1(self, seed: int) -> bool:
         """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""
-        return self.has_epochs(seed) and seed % 100 >= 50
+        return self.has_epochs(seed) and seed % 100 >= 50 and self.evm != "always"
 
     def count_nodes(self, seed: int) -> int:
         """Return the number of nodes that are or can become validators."""
@@ -143,6 +156,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         for name in (*self.faults, *(fault.kind for fault in self.plan or ())):
             if name not in CATALOGUE:
                 raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
+        if self.evm != "never" and native.LOAD_ERROR is not None:
+            raise LocalError(f"evm: must be never, since {native.LOAD_ERROR}", check="vm.missing")
         if not 0 <= self.byzantine <= self.validators:
             raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:

@@ -17,7 +17,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.items.accusation import Accusation
 from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.cross_rollup import MessageDelivery
+from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
 from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
@@ -25,6 +25,7 @@ from sequencer.protocol.primitives import Digest
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
+from sequencer_spec.ethereum import EvmTerms, decode_transaction
 from sequencer_spec.execution.commitment import compute_commitment
 from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.vm import BlockPosition
@@ -72,13 +73,15 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
         )
         entries: list[Any] = [(data, _translate_item(entry)) for data, entry in checked.items]
         return item.CertifiedSegment(body, tuple(entries))
-    assert isinstance(checked, MessageDelivery), "the specification has no EVM"
+    if isinstance(checked, EvmBundle):
+        transactions = tuple(decode_transaction(each.raw) for each in checked.transactions)
+        return item.EvmBundle(translate(checked.terms, EvmTerms), transactions, checked.rollups)
     delivery: cross_rollup.MessageDelivery = translate(checked, cross_rollup.MessageDelivery)
     return delivery
 
 
 class ReferenceInterpreter(Interpreter):
-    """The specification's interpreter, which executes every rollup, including the external ones."""
+    """The specification's interpreter, which executes every rollup with operations, including the external ones."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
         """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""

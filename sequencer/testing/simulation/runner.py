@@ -64,6 +64,8 @@ class CampaignResult:
     """What the seeds with external rollups exercised."""
     encrypted: Counter[str] = field(default_factory=Counter)
     """The encrypted bundles by outcome."""
+    evm: Counter[str] = field(default_factory=Counter)
+    """What the seeds with EVM rollups exercised."""
     seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
@@ -90,6 +92,7 @@ class CampaignResult:
         self.fired.update(result.fired)
         self.external.update(result.external)
         self.encrypted.update(result.encrypted)
+        self.evm.update(result.evm)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
@@ -130,6 +133,7 @@ class CampaignResult:
             ],
             "external": dict(sorted(self.external.items())),
             "encrypted": dict(sorted(self.encrypted.items())),
+            "evm": dict(sorted(self.evm.items())),
             "fired": dict(sorted(self.fired.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),

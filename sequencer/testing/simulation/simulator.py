@@ -53,6 +53,10 @@ from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, Votin
 from sequencer.testing.simulation.checkers.waiting import WaitChecker
 from sequencer.testing.simulation.clients import STOP_US, Clients
 from sequencer.testing.simulation.encryption import POOR_BALANCE, EncryptingClients, make_decryption_key
+from sequencer.testing.simulation.evm.allocation import make_evm_rollups
+from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
+from sequencer.testing.simulation.evm.clients import EvmClients
+from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
 from sequencer.testing.simulation.faults.fault import Fault
@@ -66,6 +70,7 @@ from sequencer.testing.simulation.options import (
     SIMULATED_SECONDS,
     UNBONDING_MS,
     SimulationOptions,
+    draw_gas_budget,
     draw_parameters,
 )
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -128,6 +133,8 @@ class SeedResult:
     """How often each feature of external rollups was exercised; empty if the seed has none."""
     encrypted: dict[str, int]
     """The encrypted bundles by outcome; empty if the seed has none."""
+    evm: dict[str, int]
+    """How often each feature of EVM rollups was exercised; empty if the seed has none."""
 
 
 class Simulation:
@@ -137,6 +144,8 @@ class Simulation:
     """The number of client accounts."""
     encrypting: EncryptingClients | None = None
     decryption: DecryptionChecker | None = None
+    evm_clients: EvmClients | None = None
+    evm_checker: EvmChecker | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -226,7 +235,8 @@ class Simulation:
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
         check = partial(check_plaintext, rules=self.genesis.item_rules, verifier=self._verifier)
-        reference = self.reference = ReferenceInterpreter(self.genesis, check)
+        interpreter = EvmReferenceInterpreter if self.options.has_evm(self.seed) else ReferenceInterpreter
+        reference = self.reference = interpreter(self.genesis, check)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:
@@ -257,7 +267,7 @@ class Simulation:
             PrefixChecker(history, size),
             assets,
             WaitChecker(history, self._check_item),
-            self.execution,
+            *self._make_execution_observers(),
             self.staking,
             self.commitments,
             self.atomicity,
@@ -268,6 +278,15 @@ class Simulation:
             self.clients if self._has_epochs else self.inclusion,  # A batch need not outlive its epoch, but items must.
         ):
             self.observers.add(observer)
+
+    def _make_execution_observers(self) -> tuple[Observer, ...]:
+        """Put the checker that needs no reference interpreter first, so that its rules name a violation."""
+        if not isinstance(self.reference, EvmReferenceInterpreter):
+            return (self.execution,)
+        rng = random.Random(f"{self.seed}/evm")
+        self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
+        self.evm_checker = EvmChecker(self.history)
+        return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference)
 
     def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
         rng = random.Random(f"{self.seed}/encryption")
@@ -312,6 +331,8 @@ class Simulation:
         self.start()
         self.injector.schedule(self.plan)
         self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
+        if self.evm_clients is not None:
+            self.evm_clients.start(self.nodes)
         if self._has_epochs:
             self.operators.start(self.roles)
         if self.genesis.l1 is not None:
@@ -368,6 +389,8 @@ class Simulation:
         self.commitments.check_end(self.correct)
         self.atomicity.check_end(self.correct)
         self.clients.check_end()
+        if self.evm_clients is not None:
+            self.evm_clients.check_end()
         self.epochs.check_end(self.correct)
         self.staking.check_end()
         self.executors.recovery.check_end()
@@ -403,6 +426,7 @@ class Simulation:
             last_actions=tuple(self.trace.format_last()) if self.history.violations else (),
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
+            evm={} if self.evm_checker is None else dict(self.evm_checker.counts),
         )
 
 
@@ -433,12 +457,16 @@ def make_genesis(
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
+    rollups = allocation.rollups
+    if options.has_evm(seed):
+        rollups += make_evm_rollups()
+        parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
     return Genesis(
         name=f"simulation {seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,
         validators=tuple(validators),
-        rollups=allocation.rollups,
+        rollups=rollups,
         fee_balances=tuple(sorted((*allocation.fee_balances, *balances))),
         parameters=parameters,
         l1=L1_CONFIG if options.has_l1(seed) else None,

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeAlias
 
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, LegFormat, Rollup
 from sequencer.protocol.items.bundle import (
     PAY,
     AccessMode,
@@ -92,7 +92,7 @@ class Workload:
     @property
     def rollups(self) -> list[Rollup]:
         """The rollups that execute operations."""
-        return [rollup for rollup in self.genesis.rollups if rollup.id not in self.genesis.item_rules.data_rollups]
+        return [rollup for rollup in self.genesis.rollups if rollup.leg_format is LegFormat.OPERATIONS]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

@@ -199,11 +199,15 @@ class Interpreter:
         return results
 
     def admit_encrypted(self, items: Sequence[tuple[bytes, CheckedItem]]) -> Decryption:
-        """Admit the encrypted bundles of the block that has begun. Without an EVM, the gas budget is full (H6)."""
+        """Admit the encrypted bundles of the block that has begun (H6)."""
         decryption = Decryption((checked for _, checked in items), self.epochs.committees[self.epochs.current])
         room = self.parameters.max_state_bytes - self.state_bytes
-        self.state_bytes += decryption.admit(self.accounts, self.height, self.parameters.evm_gas_burst, room)
+        self.state_bytes += decryption.admit(self.accounts, self.height, self.get_encrypted_gas(), room)
         return decryption
+
+    def get_encrypted_gas(self) -> int:
+        """Return the gas budget of encrypted bundles, which is always full without an EVM (A34)."""
+        return self.parameters.evm_gas_burst
 
     def check_plaintext(self, item: bytes, encrypted: Bundle) -> CheckedItem:
         """Run the stateless checks of a plaintext (H5). A simulation with other signatures overrides this."""

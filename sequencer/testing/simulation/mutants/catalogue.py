@@ -438,6 +438,22 @@ _ENCRYPTION = (
     Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
 )
 
+_WITH_EVM = SimulationOptions(evm="always", faults=())
+_EVM = (
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM),
+    Mutant(
+        "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
+    ),
+    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM),
+    Mutant(
+        "evm_excess_forgotten",
+        "A42",
+        Edit("$_ + $GAS - $TARGET", "$GAS - $TARGET"),
+        killed_by=("A33",),
+        options=_WITH_EVM,
+    ),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -447,6 +463,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "reserves": _RESERVES,
     "epochs": _EPOCHS,
     "encryption": _ENCRYPTION,
+    "evm": _EVM,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}

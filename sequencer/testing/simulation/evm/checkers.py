@@ -1,0 +1,112 @@
+"""Check the atomicity, the ether, the gas budgets and the blocks of the EVM rollups (A32-A34, I27)."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock, IncludedTransaction
+from sequencer.protocol.ethereum.state import read_account, read_storage
+from sequencer.protocol.ethereum.transaction import decode_transaction
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
+from sequencer.protocol.items.outcome import Reason, Status
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.evm.allocation import BALANCE, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+
+_Legs = list[tuple[RollupId, IncludedTransaction]]
+
+
+class EvmChecker(Observer):
+    """Derives its expectations from the sealed blocks, without the reference interpreter."""
+
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self._height: Height = 0
+        self._time_ms = history.genesis.time_ms
+        self._debts: Counter[BudgetId] = Counter()
+        """In thousandths of a gas. Refunds and rounding make the real debts at least as large."""
+        self._burned: Counter[RollupId] = Counter()
+        self._markers: list[tuple[RollupId, bytes, int, bool]] = []
+        """The rollup, address and slot of each unchecked marker, and whether it must be set."""
+        self.counts: Counter[str] = Counter(seeds=1)
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        if block.header.height != self._height + 1:
+            return
+        self._height += 1
+        items: dict[Digest, _Legs] = {}
+        for sealed in block.evm_blocks:
+            self._burned[sealed.rollup] += sealed.header.gas_used * sealed.header.base_fee_per_gas
+            self.counts["blocks_above_minimum_fee"] += sealed.header.base_fee_per_gas > MIN_BASE_FEE
+            for included in sealed.transactions:
+                items.setdefault(included.item_id, []).append((sealed.rollup, included))
+        self._refill(block.header.time_ms)
+        for result in block.results:
+            if result.reason in (Reason.GAS_FULL.value, Reason.UNDERPRICED.value):
+                self.counts[f"rejected_{result.reason.lower()}"] += 1
+            elif result.status is not Status.INADMISSIBLE and (legs := items.get(result.item_id)):
+                self._spend(legs, is_decrypted=result.index < len(block.plaintexts))
+                self._expect(legs, is_committed=result.status is Status.COMMIT)
+        if items and node.replica is not None and node.replica.engine.height == self._height:
+            self._check_state(node.replica.engine)
+
+    def _refill(self, time_ms: int) -> None:
+        refill = self._history.genesis.parameters.evm_gas_per_second * (time_ms - self._time_ms)
+        self._debts = Counter({budget: max(0, debt - refill) for budget, debt in self._debts.items()})
+        self._time_ms = time_ms
+
+    def _spend(self, legs: _Legs, is_decrypted: bool) -> None:
+        """Check that an item ran only while its budgets were positive. A plaintext's gas was set aside in full (H6)."""
+        spent = [(ENCRYPTED_BUDGET if is_decrypted else rollup, included.gas_used) for rollup, included in legs]
+        for budget, _ in spent:
+            if self._debts[budget] >= 1_000 * self._history.genesis.parameters.evm_gas_burst:
+                self._history.report_shared("A34", self._height, f"an item ran although budget {budget} was spent")
+        for budget, gas in spent:
+            self._debts[budget] += 1_000 * gas
+        self.counts["decrypted"] += is_decrypted
+
+    def _expect(self, legs: _Legs, is_committed: bool) -> None:
+        if any(included.is_success != is_committed for _, included in legs):
+            self._history.report_shared("A32", self._height, "the status of a leg differs from its item's outcome")
+        for rollup, included in legs:
+            leg = decode_transaction(included.raw, included.sender)
+            self.counts["delegations"] += bool(leg.authorizations)
+            if leg.data:
+                self._markers.append((rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed))
+        kind = "bundles" if len(legs) > 1 else "transactions"
+        self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
+
+    def _check_state(self, engine: ExecutionEngine) -> None:
+        markers, self._markers = self._markers, []
+        for rollup, address, slot, is_committed in markers:
+            if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
+                problem = "a committed item lacks" if is_committed else "an aborted item has left"
+                self._history.report_shared("A32", self._height, f"{problem} its marker on rollup {rollup}")
+        for rollup, burned in self._burned.items():
+            state = engine.get_state(rollup)
+            addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
+            surplus = sum(read_account(state, each).balance for each in addresses) + burned - len(USER_KEYS) * BALANCE
+            if surplus:
+                self._history.report_shared("I27", self._height, f"rollup {rollup} has {surplus} wei too many")
+
+
+class EvmBlockChecker(Observer):
+    """Checks that all nodes seal the blocks of the reference interpreter, which must have applied the height first."""
+
+    def __init__(self, history: RunHistory, reference: EvmReferenceInterpreter) -> None:
+        self._history = history
+        self._reference = reference
+        self._sealed: dict[Height, tuple[EvmBlock, ...]] = {}
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        height = block.header.height
+        if height not in self._sealed and height == self._reference.height:
+            expected = {rollup: sealed.header.hash for rollup, sealed in self._reference.sealed.items()}
+            if {sealed.rollup: sealed.header.hash for sealed in block.evm_blocks} != expected:
+                self._history.report_shared("A33", height, "EVM block hashes differ from the reference interpreter's")
+        if self._sealed.setdefault(height, block.evm_blocks) != block.evm_blocks:
+            self._history.report("A33", height, node.index, "EVM blocks differ from another node's")

@@ -1,0 +1,196 @@
+"""Simulated users who send Ethereum transactions and bundles to the two EVM rollups.
+
+Each user signs a few items, resends them until they have been executed, and then signs more. The demand therefore
+exceeds a small gas budget without growing without bound. The last user offers little more than the minimum base fee, so
+its transactions may have to wait for ever, and the others sponsor its delegations (EIP-7702).
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from msgspec import structs
+
+from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.binding import NO_EXTRA, add_marker, compute_binding
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.transaction import (
+    ADDRESS_BYTES,
+    SET_CODE,
+    Transaction,
+    get_address,
+    sign_transaction,
+)
+from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, encode_evm_item
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.clients import RETRY_US, START_US
+from sequencer.testing.simulation.encryption import EncryptingClients
+from sequencer.testing.simulation.evm.allocation import BALANCE, CONTRACT, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
+from sequencer.testing.simulation.workload import FOREVER
+
+STOP_US = 36 * SECOND
+"""Users sign nothing after this time, so that even the smallest budget can execute the rest before the run ends."""
+MAX_PENDING_ITEMS = 3
+GENEROUS_FEE = 10**6 * MIN_BASE_FEE
+"""A maximum fee that the base fee cannot reach within a run."""
+FIRST_CHANNEL = 4
+"""Each user's encrypted bundles have their own channel, above those of the other clients."""
+
+
+class _PendingItem(NamedTuple):
+    data: bytes
+    first_leg: Transaction
+    outer: BundleHeader | None = None
+    """The public fields of its encrypted bundle, if it has one."""
+
+
+@dataclass(slots=True)
+class _User:
+    index: int
+    key: bytes
+    address: bytes
+    pending: list[_PendingItem] = field(default_factory=list)
+    nonces: dict[int, int] = field(default_factory=dict)
+    """The next nonce on each chain after the pending items."""
+
+
+class EvmClients:
+    """All users of the EVM rollups in one run."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        history: RunHistory,
+        reference: EvmReferenceInterpreter,
+        encrypting: EncryptingClients | None,
+    ) -> None:
+        self._scheduler = scheduler
+        self._rng = rng
+        self._history = history
+        self._reference = reference
+        self._encrypting = encrypting
+        self._chains = list(history.genesis.item_rules.evm_rollups)
+        self._users = [_User(index, key, get_address(key)) for index, key in enumerate(USER_KEYS)]
+        self._frugal = self._users[-1]
+
+    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Schedule each user's first submission."""
+        self._nodes = nodes
+        for user in self._users:
+            self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, user)
+
+    def check_end(self) -> None:
+        """Report an item with a generous fee that was never executed (I13)."""
+        for user in self._users:
+            if user is not self._frugal and (pending := self._list_pending(user)):
+                leg = pending[0].first_leg
+                detail = f"nonce {leg.nonce} of {user.address.hex()[:8]} on chain {leg.chain_id} never became final"
+                self._history.report("I13", 0, -1, detail)
+
+    def _submit(self, user: _User) -> None:
+        user.pending = self._list_pending(user)
+        if not user.pending and self._scheduler.now_us <= STOP_US:
+            user.nonces = {chain: self._read_nonce(chain, user.address) for chain in self._chains}
+            user.pending = self._sign_items(user)
+        if user.pending:
+            self._rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.data for each in user.pending))
+        self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
+
+    def _list_pending(self, user: _User) -> list[_PendingItem]:
+        def is_pending(item: _PendingItem) -> bool:
+            if item.outer is not None:  # Its plaintext never runs if the committee has changed twice.
+                return self._reference.sequences.get((item.outer.payer, item.outer.channel), 0) <= item.outer.sequence
+            return self._read_nonce(item.first_leg.chain_id, user.address) <= item.first_leg.nonce
+
+        return list(filter(is_pending, user.pending))
+
+    def _read_nonce(self, chain: int | None, address: bytes) -> int:
+        assert chain is not None
+        return self._reference.evm.rollups_by_chain[chain].get_account(address).nonce
+
+    def _sign_items(self, user: _User) -> list[_PendingItem]:
+        rng = self._rng
+        if user is self._frugal:
+            fee = MIN_BASE_FEE + rng.choice((0, MIN_BASE_FEE // 10))
+            leg = structs.replace(self._make_leg(user), max_fee_per_gas=fee, max_priority_fee_per_gas=0)
+            return [self._sign(user, [leg])]
+        if self._encrypting is not None and rng.random() < 0.35:
+            return [self._encrypt(user, self._encrypting)]
+        return [self._sign(user, self._make_legs(user)) for _ in range(rng.randint(1, MAX_PENDING_ITEMS))]
+
+    def _make_legs(self, user: _User) -> list[Transaction]:
+        """Return a plain transaction, or the legs of a bundle. One in ten of those cannot afford its value."""
+        draw = self._rng.random()
+        if draw < 0.5:
+            return [self._make_delegation(user) if draw < 0.12 else self._make_leg(user)]
+        legs = [self._make_leg(user) for _ in range(self._rng.randint(2, 3))]
+        if self._rng.random() < 0.1:
+            legs[-1] = structs.replace(legs[-1], value=2 * BALANCE)
+        return legs
+
+    def _make_leg(self, user: _User) -> Transaction:
+        """Return a transfer, or a call that writes a marker, reverts after writing it, or runs out of gas."""
+        rng, marker = self._rng, self._rng.randbytes(MARKER_BYTES)
+        to, data, gas = rng.choices(
+            (
+                (CONTRACT, marker, 60_000),
+                (CONTRACT, marker, 2_000_000),
+                (rng.randbytes(ADDRESS_BYTES), b"", 30_000),
+                (CONTRACT, marker + b"!", 60_000),
+                (CONTRACT, marker, 35_000),
+            ),
+            weights=(12, 1, 3, 2, 1),
+        )[0]
+        chain = rng.choice(self._chains)
+        user.nonces[chain] += 1
+        return Transaction(
+            chain_id=chain,
+            nonce=user.nonces[chain] - 1,
+            max_priority_fee_per_gas=rng.choice((0, 0, 1, MIN_BASE_FEE)),
+            max_fee_per_gas=GENEROUS_FEE,
+            gas=gas,
+            to=to,
+            value=rng.choice((0, 1, 10**15)),
+            data=data,
+            sender=user.address,
+        )
+
+    def _make_delegation(self, user: _User) -> Transaction:
+        """Return a transaction that sets or removes the delegation of its sender or of the frugal user."""
+        leg, target = self._make_leg(user), self._rng.choice((CONTRACT, bytes(ADDRESS_BYTES)))
+        chain, authority = leg.chain_id or 0, self._rng.choice((user, self._frugal))
+        if authority is user:
+            nonce, user.nonces[chain] = leg.nonce + 1, leg.nonce + 2
+            if target == CONTRACT == leg.to:
+                leg = structs.replace(leg, to=user.address)
+        else:
+            nonce = self._read_nonce(chain, authority.address)  # This races with the authority's own transaction.
+        authorization = Authorization(chain, target, nonce).sign(authority.key)
+        return structs.replace(leg, type=SET_CODE, gas=leg.gas + 25_000, authorizations=(authorization,))
+
+    def _sign(self, user: _User, legs: list[Transaction]) -> _PendingItem:
+        valid_until = FOREVER if len(legs) > 1 else 0
+        if valid_until:
+            binding = compute_binding(self._history.genesis.chain_id, valid_until, NO_EXTRA, legs)
+            legs = [add_marker(leg, binding) for leg in legs]
+        return _PendingItem(
+            encode_evm_item([sign_transaction(leg, user.key).raw for leg in legs], valid_until), legs[0]
+        )
+
+    def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _PendingItem:
+        payer, channel = encrypting.payer, FIRST_CHANNEL + user.index
+        sequence = self._reference.sequences.get((payer, channel), 0)
+        outer = BundleHeader(self._history.genesis.chain_id, payer, channel, sequence, 0, FOREVER)
+        access_list = ((PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(outer),)),)
+        legs = [structs.replace(leg, access_list=access_list) for leg in self._make_legs(user)]
+        plaintext, gas = self._sign(user, legs).data, sum(leg.gas for leg in legs)
+        return _PendingItem(encrypting.encrypt_transactions(plaintext, outer, gas).item_bytes, legs[0], outer)

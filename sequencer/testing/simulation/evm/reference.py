@@ -1,0 +1,61 @@
+"""Join the executable specification's EVM rollups to its interpreter, with a model of the one contract."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.primitives import RollupId
+from sequencer.testing.simulation.evm.allocation import MARKER_BYTES, REVERT_GAS, SUCCESS_GAS
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer_spec.ethereum import Transaction
+from sequencer_spec.evm_execution import EvmNetwork, EvmRollup, Origin, SealedBlock
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.types import item as spec
+from sequencer_spec.types.outcome import ItemResult, Status
+
+
+class _MarkerRollup(EvmRollup):
+    """A rollup whose only code is the marker contract, which accounts can also delegate to."""
+
+    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
+        failure, needed = ("REVERT", REVERT_GAS) if len(leg.data) > MARKER_BYTES else ("", SUCCESS_GAS)
+        if gas < needed:
+            return "HALT", gas
+        if not failure:
+            self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"
+        return failure, needed
+
+
+class EvmReferenceInterpreter(ReferenceInterpreter):
+    """The reference interpreter of a network that has EVM rollups but no L1."""
+
+    def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem]) -> None:
+        super().__init__(network, check_plaintext)
+        self.evm = EvmNetwork(self.genesis, _MarkerRollup)
+        self.sealed: dict[RollupId, SealedBlock] = {}
+        """The blocks that the EVM rollups sealed at the latest height."""
+
+    def get_encrypted_gas(self) -> int:
+        return self.evm.get_encrypted_gas(self._block.time_ms)
+
+    def apply_item(
+        self, index: int, item: bytes, checked: spec.CheckedItem, is_forced: bool = False, is_decrypted: bool = False
+    ) -> ItemResult:
+        if not isinstance(checked, spec.EvmBundle):
+            return super().apply_item(index, item, checked, is_forced, is_decrypted)
+        self.items.append((item, checked))
+        item_id, origin = spec.compute_item_id(item, checked), Origin.DECRYPTED if is_decrypted else Origin.ORDERED
+        self.evm.system["state_bytes"] = self.state_bytes
+        status, reason = self.evm.execute(checked, self._block.time_ms, origin)
+        self.state_bytes = self.evm.system["state_bytes"]
+        if status is not Status.INADMISSIBLE:
+            self._decide(LogEntry(item_id, index, self._block, {}), status, reason, 0)
+        return ItemResult(index, item_id, status, reason, 0)
+
+    def end_block(self) -> None:
+        self.sealed = self.evm.end_block(self._block.time_ms)
+        self.base |= {key: rollup.state for key, rollup in self.evm.rollups.items()}
+        super().end_block()
