@@ -16,6 +16,7 @@ from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, Simulati
 from sequencer.testing.simulation.replay import Replay, write_replay
 from sequencer.testing.simulation.report import format_command
 from tests.support.cli import parse_arguments
+from tests.support.tools import needs_engine
 
 FIELDS = {
     "seeds",
@@ -25,6 +26,7 @@ FIELDS = {
     "epoch_changes",
     "external",
     "encrypted",
+    "evm",
     "transactions_final",
     "bundles_committed",
     "bundles_aborted",
@@ -85,6 +87,7 @@ def test_printed_command_reproduces_overridden_mutant_options(overrides: str) ->
     assert (parameters["seeds"], parameters["mutant"]) == ("7:8", "fee_not_burned")
 
 
+@needs_engine
 def test_every_mutant_runs_with_its_catalogue_options() -> None:
     for mutant in MUTANTS.values():
         for command in (["simulate"], format_command(0, mutant.options, mutant.name).split()[1:]):

@@ -10,6 +10,7 @@ import pytest
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
 from sequencer.testing.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
 from sequencer.testing.simulation.mutants.runner import LIVENESS_RULES, run_mutant
+from tests.support.tools import needs_engine
 
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
     tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()
@@ -44,7 +45,10 @@ def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
-@pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.parametrize(
+    "name",
+    [name if each.options.evm == "never" else pytest.param(name, marks=needs_engine) for name, each in MUTANTS.items()],
+)
 def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
     assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
 

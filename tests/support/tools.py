@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from sequencer.protocol.ethereum import native
 from tests.support.repository import ROOT
 
 NODE_MODULES = ROOT / "node_modules"
@@ -25,5 +26,6 @@ needs_foundry = pytest.mark.skipif(
     not all(shutil.which(name, path=TOOL_PATH) for name in ("anvil", "cast", "forge")),
     reason="needs Foundry; run `npm install`",
 )
+needs_engine = pytest.mark.skipif(native.LOAD_ERROR is not None, reason=str(native.LOAD_ERROR))
 needs_chromium = pytest.mark.skipif(shutil.which("chromium") is None, reason="needs Chromium on PATH as `chromium`")
 needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason="needs the Ethereum test data in ../shared/evm")

@@ -1,0 +1,71 @@
+"""EVM rollups combine with the other features of the simulator, which also runs without the engine (A32-A34, I27)."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from typing import Literal
+
+import pytest
+
+from sequencer.cli.common import ExitCode
+from sequencer.cli.main import main
+from sequencer.protocol.ethereum import native
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from tests.support.tools import needs_engine
+
+EVENTS = {
+    "transactions_committed",
+    "transactions_aborted",
+    "bundles_committed",
+    "bundles_aborted",
+    "delegations",
+    "decrypted",
+    "rejected_gas_full",
+    "blocks_above_minimum_fee",
+    "state_sync",
+    "validator_joined",
+}
+
+
+@pytest.mark.slow
+@needs_engine
+def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_state_sync() -> None:
+    options, seen = SimulationOptions(evm="always", epochs="always", encrypted="always"), Counter[str]()
+    for seed in range(10):
+        result = run_seed(seed, options)
+        assert result.violations == ()
+        seen += Counter(result.evm) + Counter(result.fired)
+        if seen.keys() >= EVENTS:
+            break
+    assert seen.keys() >= EVENTS
+
+
+@pytest.mark.slow
+@needs_engine
+def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
+    options = SimulationOptions(evm="always")
+    assert run_seed(1, options).trace_hash == run_seed(1, options).trace_hash
+
+
+@pytest.mark.parametrize("evm", ["mixed", "always"])
+def test_no_seed_has_both_evm_rollups_and_an_l1(evm: Literal["mixed", "always"]) -> None:
+    options = SimulationOptions(epochs="mixed", evm=evm)
+    seeds = [seed for seed in range(300) if options.has_evm(seed)]
+    assert len(seeds) >= 60
+    assert not any(map(options.has_l1, seeds))
+
+
+def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(native, "LOAD_ERROR", "cargo is missing")
+    command = ["simulate", "--seeds", "22:23", "--faults", "none", "--json"]
+    assert SimulationOptions(evm="mixed").has_evm(22)
+    assert main(command) == ExitCode.OK
+    captured = capsys.readouterr()
+    assert json.loads(captured.out)["evm"] == {}
+    assert "without EVM rollups: cargo is missing" in captured.err
+    assert main([*command, "--evm", "always"]) == ExitCode.ERROR
+    assert "cargo is missing" in "".join(capsys.readouterr())
