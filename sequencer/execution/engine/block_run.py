@@ -24,6 +24,7 @@ from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import (
+    GAS_PER_WORK,
     CertifiedSegment,
     CheckedItem,
     ClientItem,
@@ -36,7 +37,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.evm.execution import GAS_PER_SLICE, Sliced
 from sequencer.vm.interface import VM, BlockContext
 
 WORK_PER_FLUSH = 512
@@ -47,10 +48,8 @@ OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
 CLAIMS_PER_WORK = 32
 """The number of state entries or claims that a closing block processes per unit of a step's budget."""
-WORK_PER_EVM_ITEM = 4
-"""The work of the last slice of an Ethereum transaction or bundle, which for most is the only one."""
-WORK_PER_PAUSE = 16
-"""The work of any earlier slice. Hostile code fills these, and takes up to 7 ms for each."""
+WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
+"""The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
 
 
 class BlockRun:
@@ -177,14 +176,15 @@ class BlockRun:
             if isinstance(result, ItemResult):
                 work += get_work(checked)
             else:
-                self._paused = result
+                has_paused, self._paused = self._paused is not None, result
                 try:
                     next(self._paused)
-                    work += WORK_PER_PAUSE
+                    work += WORK_PER_SLICE
                     break
                 except StopIteration as finished:
                     result = cast(ItemResult, finished.value)
-                    self._paused, work = None, work + WORK_PER_EVM_ITEM
+                    self._paused, work = None, work + min(WORK_PER_SLICE, get_work(checked))
+                    max_work = 0 if has_paused else max_work  # Lets the caller flush between long items.
             self.results.append(result)
             self.leaves.add(checked, result.item_id)
             if work >= max_work or self._coordinator.has_queued_items:

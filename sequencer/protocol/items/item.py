@@ -69,8 +69,8 @@ class ItemKind(enum.IntEnum):
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
 """The kinds that have leg leaves and an outcome."""
-GAS_PER_WORK = 25_000
-"""Executing this much gas of ordinary contracts takes about as long as a built-in transfer."""
+GAS_PER_WORK = 8_000
+"""Hostile code takes about 0.5 ms for this much gas, which is somewhat longer than a built-in transfer takes."""
 INVALID_ITEM_KIND = 0
 """The kind under which a block lists an item that fails the stateless checks."""
 SYSTEM_ITEM_KIND = 6
