@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 
+import psutil
 import pytest
 import trio
 import trio.testing
@@ -48,6 +49,7 @@ async def test_abandoned_call_outlasts_its_precompile_and_pays_for_it_while_othe
     CURRENT_METER.set(Meter(CpuBudget(1, RpcMetrics(registry)), "client"))
     blake2 = Transaction(to=(9).to_bytes(20), gas=2 * rounds, data=rounds.to_bytes(4) + bytes(209))
     has_started, others = trio.Event(), time.process_time() - time.thread_time()
+    threads = psutil.Process().num_threads()
 
     def compute() -> Sliced[Execution]:
         has_started.set()
@@ -60,8 +62,9 @@ async def test_abandoned_call_outlasts_its_precompile_and_pays_for_it_while_othe
         while nursery.child_tasks:
             turns += 1
             with trio.CancelScope(shield=True):
-                await trio.sleep(0.001)
-    await trio.sleep(0.1)  # A thread that was left running would now use more time than the client has paid for.
+                await trio.lowlevel.checkpoint()
+    while psutil.Process().num_threads() > threads:  # A thread that was left running would now use unpaid time.
+        await trio.lowlevel.checkpoint()
 
     used = time.process_time() - time.thread_time() - others
     charged = next(each.samples[0].value for each in registry.collect() if each.name.endswith("cpu_seconds"))
