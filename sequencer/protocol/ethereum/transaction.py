@@ -103,10 +103,19 @@ def decode_transaction(raw: bytes, sender: bytes | None = None, fork: Fork = For
     Raises:
         InvalidTransactionError: The transaction is malformed or invalid on every chain.
     """
-    transaction = parse_transaction(raw, fork)
-    sender = sender or _recover_sender(transaction)
-    authorizations = tuple([each.recover() for each in transaction.authorizations])
-    return structs.replace(transaction, sender=sender, authorizations=authorizations)
+    return recover_authorities(recover_sender(parse_transaction(raw, fork), sender))
+
+
+def recover_sender(transaction: Transaction, sender: bytes | None = None) -> Transaction:
+    """Return the transaction with its sender. Raise `InvalidTransactionError` if a recovery is needed and fails."""
+    return structs.replace(transaction, sender=sender or _recover_sender(transaction))
+
+
+def recover_authorities(transaction: Transaction) -> Transaction:
+    """Return the transaction with the signer of each authorization, which takes one signature recovery each."""
+    if not transaction.authorizations:
+        return transaction
+    return structs.replace(transaction, authorizations=tuple([each.recover() for each in transaction.authorizations]))
 
 
 def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, ClassVar, NamedTuple, Protocol, TypeAlias
 
 from msgspec import Meta
@@ -22,7 +22,9 @@ from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     InvalidTransactionError,
     Transaction,
-    decode_transaction,
+    parse_transaction,
+    recover_authorities,
+    recover_sender,
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -232,13 +234,17 @@ def check_evm_item(item: bytes, rules: ItemRules, plaintext_marker: Digest | Non
     wire, transactions = decode(item, EvmItem, "item"), []
     for index, raw in enumerate(wire.transactions):
         try:
-            transactions.append(decode_transaction(raw))
+            transactions.append(recover_sender(parse_transaction(raw)))
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
     bundle = make_evm_bundle(transactions, wire.body, rules, item)
     if isinstance(bundle, Rejection):
         return bundle
-    return check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker) or bundle
+    if rejection := check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker):
+        return rejection
+    # This comes last, because an item has room for over three times as many authorizations as the gas cap allows.
+    is_delegating = bool(transactions[0].authorizations)
+    return replace(bundle, transactions=(recover_authorities(transactions[0]),)) if is_delegating else bundle
 
 
 def _check_plaintext_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from eth_account import Account
@@ -26,9 +27,26 @@ from sequencer.protocol.ethereum.transaction import (
     decode_transaction,
     sign_transaction,
 )
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, encode_evm_item
+from sequencer.protocol.items.evm_bundle import (
+    EvmBundle,
+    EvmCondition,
+    EvmConditionKind,
+    check_evm_item,
+    encode_evm_item,
+)
 from sequencer.protocol.items.outcome import Rejection
-from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, KEYS, EvmHarness, authorize, encode_plain, sign
+from tests.support.core.evm import (
+    ALICE,
+    BOB,
+    CHAIN_A,
+    CHAIN_B,
+    KEYS,
+    EvmHarness,
+    authorize,
+    encode_plain,
+    make_evm_genesis,
+    sign,
+)
 
 CURVE_ORDER = 2**256 - 0x14551231950B75FC4402DA1732FC9BEBF
 ADDRESSES, WORDS = st.binary(min_size=20, max_size=20), st.integers(0, 2**256 - 1)
@@ -161,3 +179,13 @@ def test_A29_mutated_items_are_checked_without_an_exception() -> None:
             if isinstance(checked := harness.check_item(item), Rejection):
                 reasons.add(checked.reason.name)
     assert {"MALFORMED", "BAD_BINDING", "WRONG_CHAIN", "OVERSIZE", "UNDERPRICED"} <= reasons
+
+
+@pytest.mark.parametrize(("gas", "recoveries"), [(100_000, 2), (2**24 + 1, 0)])
+def test_A29_authorities_are_recovered_only_if_the_item_passes_the_other_checks(gas: int, recoveries: int) -> None:
+    authorizations = (Authorization(CHAIN_A, ALICE, 0).sign(KEYS[BOB]),) * 2
+    item = encode_plain(structs.replace(VALID, type=SET_CODE, gas=gas, authorizations=authorizations))
+    with patch.object(Authorization, "recover", autospec=True, side_effect=Authorization.recover) as recover:
+        checked = check_evm_item(item, make_evm_genesis().item_rules)
+    assert recover.call_count == recoveries
+    assert isinstance(checked, Rejection) or checked.transactions[0].authorizations == authorizations
