@@ -16,7 +16,6 @@ from typing import Any
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
-from sequencer.protocol.items.evm_bundle import GasDemand
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import ChannelKey, Digest, Nonce, TableBounds
 
@@ -246,7 +245,7 @@ class TransactionQueues:
     def _wait_for_capacity(self, key: ChannelKey, entry: MempoolEntry, has_had_turn: bool) -> bool:
         """Put the channel on a wait list unless its next entry may enter the backlog, and return whether it waits."""
         waiting: dict[ChannelKey, Any]
-        demand: GasDemand | None = None
+        demand: Any = None  # Only the lists of the gas budgets have values.
         if _follows_other_kind(entry, self.channels) or (
             entry.decryption_pacer and not entry.decryption_pacer.admits()
         ):

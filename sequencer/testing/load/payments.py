@@ -17,8 +17,8 @@ from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 NO_EXPIRY = 2**40
 EVM_GAS = 60_000
-MAX_FEE_PER_GAS = 1_000 * MIN_BASE_FEE
-"""Load is signed without asking a node. The base fee reaches this after about two minutes of full blocks (A42)."""
+MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
+"""Load is signed without asking a node, and waits while the base fee is higher. Small balances must cover this fee."""
 SENDERS = range(1, FAUCET_INDEX)
 """The indices of the mnemonic's accounts that pay. Account 0 is left to the user."""
 

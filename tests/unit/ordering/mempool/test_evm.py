@@ -82,7 +82,7 @@ class Node(EvmHarness):
         return self.mempool.get_pending_sequence(make_evm_account(ROLLUPS[chain_id], address), 0)
 
 
-def offer(tip: int) -> dict[str, int]:
+def offer(tip: int) -> dict[str, Any]:
     return {"gas": 21_000, "max_fee_per_gas": 100 * MIN_BASE_FEE, "max_priority_fee_per_gas": tip}
 
 
