@@ -16,6 +16,7 @@ from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.executor_delay import ExecutorDelay
 from sequencer.replica.item_checks import ItemChecks
 from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.replica.relays.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
@@ -58,6 +59,7 @@ class Services:
         self.snapshot_server = SnapshotServer()
         self.installer = SnapshotInstaller()
         self.clock_skew = ClockSkewEstimator()
+        self.executor_delay = ExecutorDelay()
         self.peers: dict[ValidatorId, Hello | None] = {}
         """The connected validators, each with its latest HELLO, or None until one arrives."""
 

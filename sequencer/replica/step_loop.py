@@ -117,9 +117,22 @@ class StepLoop:
                 progressed, lag = progressed or finished > 0, lag - finished
             is_lagging = lag > epoch.config.genesis.parameters.max_delivery_lag
             progressed |= epoch.consensus.freeze_cut(epoch.certifier.is_halted, is_lagging)
+            progressed |= epoch.consensus.await_execution(self._must_await_execution(lag, now))
             if not progressed:
                 return lag
             epoch.consensus.recheck(now)
+
+    def _must_await_execution(self, lag: int, now: Instant) -> bool:
+        """Return whether further blocks would use up deadlines that executors have no chance to meet (O1)."""
+        epoch = self._epoch
+        if not epoch.config.genesis.item_rules.executor_sets:
+            return False
+        evm_lag = lag - self._count_certified_ahead() if epoch.pipeline.is_busy_with_evm else 0
+        return self._services.executor_delay.must_wait(evm_lag, bool(epoch.engine.pending), now.mono_ms)
+
+    def _count_certified_ahead(self) -> int:
+        """Return by how many blocks a quorum is ahead. A validator that is slow on its own must not hold it up."""
+        return max(0, self._epoch.certifier.certified_height - self._epoch.engine.height)
 
     def _advance_lanes(self, now: Instant) -> None:
         epoch, services = self._epoch, self._services
@@ -150,6 +163,10 @@ class StepLoop:
         for done in pipeline.advance(self._get_block_sources(), now):
             self._on_executed(done, effects, now)
             finished += 1
+        delay = self._services.executor_delay
+        delay.on_slice(pipeline.is_busy_with_evm and not self._count_certified_ahead(), now.mono_ms)
+        if finished:
+            delay.on_executed(now.mono_ms)
         if pipeline.has_more or (pipeline.lacks_shares and self._exchange_shares(now)):
             self._is_continuing = True
             effects.append(out.Continue())

@@ -87,6 +87,8 @@ class BlockRun:
         self._context = BlockContext(header.height, header.time_ms)
         self._paused: Sliced[ItemResult] | None = None
         """The next item, if it has started. A flush would invalidate its checkpoints."""
+        self.has_run_evm = False
+        """Whether an Ethereum transaction of this block has started."""
         self._unflushed_work = 0
         self._due_flushes: list[RollupId] = []
         """The namespaces whose writes must be hashed before execution continues."""
@@ -177,6 +179,7 @@ class BlockRun:
                 work += get_work(checked)
             else:
                 has_paused, self._paused = self._paused is not None, result
+                self.has_run_evm = True
                 try:
                     next(self._paused)
                     work += WORK_PER_SLICE

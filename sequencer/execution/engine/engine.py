@@ -274,6 +274,11 @@ class ExecutionEngine(ExecutedState):
         """Whether a block has begun and is not finished."""
         return self._run is not None
 
+    @property
+    def is_running_evm(self) -> bool:
+        """Whether the block in progress has started an Ethereum transaction."""
+        return self._run is not None and self._run.has_run_evm
+
     def begin(
         self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], verifier: Verifier = verify_ed25519
     ) -> None:

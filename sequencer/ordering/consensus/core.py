@@ -161,6 +161,11 @@ class Consensus:
         state.is_halted, state.is_cut_frozen = is_halted, is_frozen
         return is_new
 
+    def await_execution(self, is_awaiting: bool) -> bool:
+        """While the flag is set, neither propose nor give up on a silent leader (O1). Return whether it changed."""
+        is_new, self._state.is_awaiting_execution = self._state.is_awaiting_execution != is_awaiting, is_awaiting
+        return is_new
+
     def set_min_pace(self, pace_ms: int) -> None:
         """Wait at least this long after receiving a parent block before proposing further batches (P4)."""
         self._state.min_pace_ms = pace_ms
@@ -172,7 +177,7 @@ class Consensus:
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
         state, clock = self._state, self._state.clock
-        timeout_ms = clock.get_next_timeout(state.record.proposal is not None) if state.signer.can_sign else None
+        timeout_ms = self._get_timeout()
         return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), timeout_ms)
 
     def get_hello_certificates(self) -> tuple[Certificate, ...]:
@@ -309,7 +314,7 @@ class Consensus:
     def on_timer(self, now: Instant) -> None:
         """Handle the view timeout, vote resends, certificate forwarding and fetch retries (T2, T3, T4, F1)."""
         state, has_progress = self._state, self.is_due(now)
-        if state.signer.can_sign and now.mono_ms >= state.clock.get_next_timeout(state.record.proposal is not None):
+        if (timeout_ms := self._get_timeout()) is not None and now.mono_ms >= timeout_ms:
             has_progress = True
             state.counters.leaders_skipped += state.clock.is_leader_inactive and state.clock.retry_ms is None
             self._voter.abandon_view(state.record, now)
@@ -319,10 +324,17 @@ class Consensus:
             self._advance(now)
 
     def recheck(self, now: Instant) -> None:
-        """Re-evaluate pending work after a change in the lanes, the clock or `freeze_cut`."""
+        """Re-evaluate pending work after a change in the lanes, the clock, `freeze_cut` or `await_execution`."""
         self._advance(now)
 
     # Internals
+
+    def _get_timeout(self) -> int | None:
+        """Return when to abandon the view or to resend a vote, or None if this validator will do neither."""
+        state = self._state
+        if not state.signer.can_sign or state.clock.is_paused:
+            return None
+        return state.clock.get_next_timeout(state.record.proposal is not None)
 
     def _advance(self, now: Instant) -> None:
         """Finalize, propose and vote repeatedly until the view stops changing."""
@@ -331,6 +343,7 @@ class Consensus:
             view = state.view
             self._view_change.extend_finalized_chain(now)
             self._stop_if_closed()
+            state.clock.set_paused(state.is_awaiting_execution and state.record.proposal is None, now.mono_ms)
             self._leader.start_timeout_if_work(now)
             self._leader.try_propose(now)
             self._voter.try_notarize(now)

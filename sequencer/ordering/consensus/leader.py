@@ -132,6 +132,8 @@ class Leader:
         """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
         state, record = self._state, self._state.record
         state.clock.propose_ms = None
+        if state.clock.is_paused:
+            return
         is_leader = state.leader == state.own_index and state.signer.can_sign
         # mutant: leaders_stop_proposing
         if not is_leader or not rules.may_propose(record, state.signer.min_view):

@@ -112,6 +112,8 @@ class ConsensusState:
         """A lower bound on the time between blocks, raised while this node is slow to execute them (P4)."""
         self.is_cut_frozen = False
         """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
+        self.is_awaiting_execution = False
+        """Whether to put off new blocks, whose heights would use up the deadlines of external rollups (O1)."""
         self.is_halted = False
         """Whether too many commitments lack a certificate. Unlike delivery lag, this affects all validators (E2)."""
         self.alarm: str | None = None

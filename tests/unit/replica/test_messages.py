@@ -17,8 +17,8 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest
 from tests.support.core.committee import make_payer
 from tests.support.core.execution import get_message_id
+from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
 from tests.support.core.executors import ALPHA, EXECUTORS, GAMMA, GENESIS
-from tests.unit.replica.test_external_rollups import EXECUTOR, ExecutorCluster
 
 BALANCE = 1_000
 PAYER, RECIPIENT = make_payer(0), make_payer(1)

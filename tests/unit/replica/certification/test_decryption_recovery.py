@@ -46,6 +46,7 @@ from tests.support.core.committee import (
     make_signer,
 )
 from tests.support.core.encryption import SEED, add_encryption_keys, get_decryption_key
+from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
 from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
 from tests.support.core.replicas import ReplicaCluster, assert_prefixes, make_bundle
 from tests.unit.replica.certification.test_decryption import (
@@ -60,7 +61,7 @@ from tests.unit.replica.certification.test_decryption import (
 )
 from tests.unit.replica.relays.test_inbox import deposit, make_block
 from tests.unit.replica.test_epochs import run_to_epoch
-from tests.unit.replica.test_external_rollups import EXECUTOR, ExecutorCluster, sign_pairs
+from tests.unit.replica.test_external_rollups import sign_pairs
 
 
 def forge(signed: SignedBundle) -> SignedBundle:
