@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
@@ -175,7 +176,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
     genesis, log = session.client.genesis, session.log
     rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
-        raise LocalError("this example needs two embedded EVM rollups; run `sequencer devnet` without --rollups")
+        raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
     async with EvmClient(session.client.endpoint.url, genesis) as evm:
         log(f"Deploying pools in which gold costs {LOW_PRICE} on {rollups[0]} and {HIGH_PRICE} on {rollups[1]}.")
         cheap = await deploy_market(evm, rollups[0], LOW_PRICE)

@@ -12,6 +12,7 @@ from examples.margin_market import MarginClient, Market, Position
 from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
@@ -61,7 +62,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
     log = session.log
     async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
         if len(evm.rollups) < 2:
-            raise LocalError("this example needs two embedded EVM rollups; run `sequencer devnet` without --rollups")
+            raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
         (home, home_name), (remote, remote_name) = [(each.chain_id, each.name) for each in evm.rollups[:2]]
         log(f"Deploying a market that lends dollars on {home_name} against gold on {home_name} and {remote_name}.")
         market = await deploy_market(evm, home, remote)

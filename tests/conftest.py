@@ -1,4 +1,7 @@
-"""Order the tests, hide the user's keys and trusted state, and make skipped tests fail in CI, which has all tools."""
+"""Order the tests, hide the user's keys and trusted state, and decide which tests may skip.
+
+Without the EVM engine, whatever fails for lack of it is skipped instead. In CI, which has all tools, every skip fails.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
+from sequencer.protocol.ethereum.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
 
@@ -43,12 +47,30 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
     report = yield
+    _apply_skip_rules(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    _apply_skip_rules(report, str(call.excinfo.value) if call.excinfo else "")
+    return report
+
+
+def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: str = "") -> None:
+    if LOAD_ERROR and report.failed and FAILURE in error + report.longreprtext + report.capstdout + report.capstderr:
+        report.outcome, report.longrepr = "skipped", (report.fspath, 0, LOAD_ERROR)
     if report.skipped and os.environ.get("CI") == "true":
         report.outcome = "failed"
         report.longrepr = f"tests must not be skipped in CI: {report.longrepr}"
-    return report
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if LOAD_ERROR:
+        terminalreporter.write_line(f"Tests of EVM rollups cannot run: {LOAD_ERROR}", yellow=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -34,6 +34,7 @@ from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
+from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.transaction import (
@@ -257,7 +258,8 @@ class EvmClient(AsyncResource):
         for each in rollups:
             if rollup in (each.name, each.chain_id):
                 return each
-        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups) or "none"
+        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups)
+        known = known or f"none; {explain_missing_rollups()}"
         raise LocalError(f"{rollup!r} is not an EVM rollup; this network has {known}")
 
     async def request(self, rollup: str | int, method: str, *parameters: object) -> Any:

@@ -13,6 +13,7 @@ from importlib.metadata import EntryPoints, entry_points
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Plugin, Rollup
 from sequencer.protocol.codec import convert
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.native import require_engine
 from sequencer.protocol.items.bundle import SEND, validate_name
 from sequencer.protocol.items.bundle_checks import BURN, MINT
 from sequencer.protocol.primitives import RollupId
@@ -71,7 +72,9 @@ def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     evm = VMDefinition(make_factory=partial(make_evm_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.plugin is not None:
+        if rollup.is_embedded_evm:
+            require_engine(rollup.name)
+        elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)
             with report_plugin_errors(rollup.vm):
                 make_vm_factory(vms[rollup.vm], rollup, genesis)(StateTree())

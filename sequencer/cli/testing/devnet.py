@@ -124,6 +124,7 @@ def devnet(
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.client_services import check_client
         from sequencer.node.process import preload
+        from sequencer.protocol.ethereum.native import LOAD_ERROR
         from sequencer.testing.devnet.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.directory import (
             RunOptions,
@@ -133,16 +134,17 @@ def devnet(
             prepare_directory,
             resume,
         )
-        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS, ROLLUPS_WITHOUT_ENGINE
         from sequencer.testing.devnet.l1 import STATE_FILE, L1Access, check_settlement, open_l1, settle_devnet
         from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
         from sequencer.testing.devnet.process import fork_node
         from sequencer.testing.devnet.supervisor import Supervisor
         from sequencer.vm.discovery import load_node_vms
 
+        default_rollups = DEFAULT_ROLLUPS if LOAD_ERROR is None else ROLLUPS_WITHOUT_ENGINE
         config = DevnetConfig(
             DEFAULT_VALIDATORS if validators is None else validators,
-            DEFAULT_ROLLUPS if rollups is None else rollups,
+            default_rollups if rollups is None else rollups,
             seed,
             allocations=allocations,
             state_files=tuple(genesis_state or ()),
@@ -179,7 +181,9 @@ def devnet(
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
         key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
-        reporter = JsonReporter() if as_json else TextReporter(key_source)
+        lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
+        warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
+        reporter = JsonReporter(warning) if as_json else TextReporter(key_source, warning)
 
         def start() -> None:
             network = None if is_resumed else generate_network(config)

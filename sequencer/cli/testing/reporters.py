@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer import __version__
-from sequencer.cli.output import print_json, print_line, print_result
+from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
 from sequencer.protocol.chain.genesis import EVM_VM
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.devnet.blocks import BlockLog, BlockSummary
@@ -27,13 +27,19 @@ MAX_VALIDATORS_SHOWN = 8
 VMS_WITH_BALANCES = ("transfer", "amm")
 
 
+@dataclass(slots=True)
 class JsonReporter:
     """Prints events as JSON lines. Empty blocks are omitted.
 
     The events are `ready`, `block`, `fault`, `node_exited`, `checkpoint`, `relay_failed` and `stopped`.
     """
 
+    warning: str | None = None
+    """Goes to stderr once the devnet is ready."""
+
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+        if self.warning:
+            print_diagnostic(self.warning)
         print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
 
     def on_block(self, summary: BlockSummary) -> None:
@@ -59,6 +65,8 @@ class TextReporter:
 
     key_source: str
     """Shown in the banner, for example `seed 42` or `resumed`."""
+    warning: str | None = None
+    """Follows the banner, where it cannot scroll out of sight."""
     _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
@@ -67,6 +75,8 @@ class TextReporter:
             if fields:
                 print_line(f"\n{title}", "bold cyan")
                 print_result(fields, indent="  ")
+        if self.warning:
+            print_diagnostic(f"\n{self.warning}", "yellow")
         print_line("\nPress Ctrl-C to stop.\n")
 
     def on_block(self, summary: BlockSummary) -> None:

@@ -14,7 +14,9 @@ from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, MAX_CHAI
 from sequencer.protocol.errors import LocalError
 
 MAX_ROLLUPS = 64
-DEFAULT_ROLLUPS = "alpha,beta,gamma,evm-a:evm,evm-b:evm"
+ROLLUPS_WITHOUT_ENGINE = "alpha,beta,gamma"
+"""The default of a devnet whose installation lacks the EVM engine."""
+DEFAULT_ROLLUPS = f"{ROLLUPS_WITHOUT_ENGINE},evm-a:evm,evm-b:evm"
 DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
 DEFAULT_VM = "transfer"
 MAX_LOCAL_EXECUTORS = 32
