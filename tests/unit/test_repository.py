@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import tomllib
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
@@ -93,6 +94,12 @@ def test_tests_never_sleep_in_real_time() -> None:
 def test_tracked_files_contain_no_local_path_registry_address_or_private_key() -> None:
     assert [path for path in get_tracked() if PurePosixPath(path).name in LOCK_FILES] == []
     assert [path for path in get_tracked() if LOCAL_TEXT.search((ROOT / path).read_text(errors="replace"))] == []
+
+
+def test_cargo_lock_names_only_the_public_index() -> None:
+    """Cargo records this name even when it downloads from a mirror, so the file can be committed."""
+    packages = tomllib.loads((ROOT / "native/Cargo.lock").read_text())["package"]
+    assert {each.get("source") for each in packages} == {None, "registry+https://github.com/rust-lang/crates.io-index"}
 
 
 @pytest.mark.parametrize("text", ["cd /ho" + "me/me", "index-ur" + "l = 'x'", "-----BEGIN PRIV" + "ATE KEY-----\nMC4"])

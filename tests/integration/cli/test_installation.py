@@ -1,4 +1,7 @@
-"""The commands of docs/installation.md, run in an empty directory and without a compiler. They need the registry."""
+"""The commands of docs/installation.md, run in an empty directory. They need the registry.
+
+There is no compiler, so the EVM engine comes from the cache that the checkout's own installation has filled.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.protocol.ethereum.native import LOAD_ERROR
 from sequencer.testing.devnet.api import Devnet
 from tests.support.repository import ROOT
 
@@ -23,7 +27,7 @@ AS_TOOL, WITH_UV, WITH_PIP = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 
 def run(directory: Path, script: str) -> None:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("VIRTUAL_ENV", "PYTEST"))}
-    environment |= {"CHECKOUT": str(ROOT), "CC": "false", "UV_PYTHON": os.path.realpath(sys.executable)}
+    environment |= {"CHECKOUT": str(ROOT), "CC": "no-such-compiler", "UV_PYTHON": os.path.realpath(sys.executable)}
     environment |= {"UV_TOOL_DIR": str(directory / "tools"), "UV_TOOL_BIN_DIR": str(directory / "bin")}
     subprocess.run(["sh", "-ec", script], cwd=directory, env=environment, timeout=TIMEOUT_SECONDS, check=True)
     (record,) = directory.glob("**/lib/*/site-packages/shared_sequencer_node-*/RECORD")
@@ -33,6 +37,7 @@ def run(directory: Path, script: str) -> None:
 
 def test_installed_tool_runs_an_example_and_the_vectors(tmp_path: Path) -> None:
     run(tmp_path, AS_TOOL + "bin/sequencer conformance --rule L1")
+    assert LOAD_ERROR or list(tmp_path.glob("tools/*/lib/*/site-packages/_sequencer_evm.abi3.so"))
     with Devnet(validators=1) as devnet:
         run(tmp_path, f"bin/sequencer example swap --rpc {devnet.ready['validators'][0]['rpc']}")
 
