@@ -93,6 +93,9 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
+        evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
+        base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
+        yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
 
 
 def _collect_events(*sources: Mapping[str, int]) -> Metric:

@@ -56,6 +56,11 @@ async def test_blocks_receipts_and_suggestions_follow_the_base_fee(congested: Et
     assert (await node.call("eth_feeHistory", 1, number - 1))["baseFeePerGas"][1] == block["baseFeePerGas"]
 
 
+async def test_metrics_show_the_base_fee_of_each_rollup(congested: EthNode) -> None:
+    congested_fee, idle_fee = await congested.cluster.get_metrics("val0", "sequencer_base_fee_wei")
+    assert congested_fee > idle_fee == MIN_BASE_FEE
+
+
 async def test_plaintext_gets_headroom_and_is_not_sent_below_the_base_fee(congested: EthNode) -> None:
     async with EvmClient(congested.url) as client:
         payer = Account((await client.client.get_dev_accounts())[0].seed)
