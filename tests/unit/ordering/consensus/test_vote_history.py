@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.ordering.consensus.vote_history import MAX_VIEWS, VoteHistory
-from tests.support.core.consensus import FINALIZE, FIRST, NULLIFY, at, certify, make_non_leader, sign_vote
+from tests.support.core.consensus import FINALIZE, FIRST, NULLIFY, at, certify, leader_of, make_non_leader, sign_vote
 
 
 def test_vote_after_the_quorum_is_listed_after_a_later_view_is_finalized() -> None:
@@ -19,7 +19,7 @@ def test_vote_after_the_quorum_is_listed_after_a_later_view_is_finalized() -> No
 
 def test_votes_for_distant_views_do_not_evict_a_vote_without_a_quorum() -> None:
     node = make_non_leader()
-    voter, flooder, _ = node.others
+    voter, flooder = (each for each in node.others if each != leader_of(1))  # The node would follow the leader (V11).
     node.core.on_vote(voter, sign_vote(voter, NULLIFY, 1), at(1))
     for view in range(2, 2 * MAX_VIEWS):
         node.core.on_vote(flooder, sign_vote(flooder, NULLIFY, view), at(1))
