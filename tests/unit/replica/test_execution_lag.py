@@ -19,7 +19,7 @@ from tests.support.core.executors import GAMMA, GENESIS, put
 LOOP = bytes.fromhex("5b5f56")
 """JUMPDEST, PUSH0, JUMP."""
 SLICE_MS = 700
-"""With slices this slow, a loop that uses all its gas takes 30 seconds."""
+"""With slices this slow, a loop that uses all its gas takes about 20 seconds."""
 
 
 class SlowCluster(ExecutorCluster):
@@ -64,7 +64,7 @@ def test_O1_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(genes
         cluster.start_executor(index)
     cluster.submit_loop()
     (decision,) = cluster.run_until_decided(cluster.submit_external(), until_ms=90_000)
-    assert cluster.now_ms > 50_000
+    assert cluster.now_ms > 20 * cluster.genesis.parameters.idle_ms  # Otherwise the loop was too short to matter.
     assert (decision.status, decision.reason) == (Status.COMMIT, "")
     assert cluster.count_nullify_votes() == 0
 
