@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NoReturn
+
 from sequencer.protocol.errors import LocalError
 
 FAILURE = "the EVM engine could not be built"
@@ -14,7 +16,11 @@ try:
     import _sequencer_evm as extension
 except ImportError as error:
     LOAD_ERROR: str | None = f"{FAILURE}, because {error}; {REMEDY}"
-    """Why the extension is missing and how to get it, or None if it has loaded. Only then does `extension` exist."""
+    """Why the extension is missing and how to get it, or None if it has loaded. Otherwise `extension` raises it."""
+
+    def __getattr__(name: str) -> NoReturn:
+        raise LocalError(LOAD_ERROR, check="vm.missing") if name == "extension" else AttributeError(name)
+
 else:
     LOAD_ERROR = None
 
