@@ -18,6 +18,7 @@ from sequencer.cli.main import main
 from sequencer.testing.conformance.comparison import find_difference
 from sequencer.testing.conformance.vectors import read_vectors
 from tests.support.repository import ROOT
+from tests.support.tools import needs_engine
 
 PYTHON = shlex.quote(sys.executable)
 Run: TypeAlias = Callable[..., tuple[int, Any]]
@@ -63,6 +64,7 @@ def get_counts(result: Any) -> tuple[int, int, int]:
 ECHO = make_adapter("say(output=r['input'])")
 
 
+@needs_engine
 @pytest.mark.parametrize("arguments", [(), ("--command", f"{PYTHON} -m sequencer conformance --serve")])
 def test_node_passes_a_case_of_every_handler_directly_and_as_an_adapter(
     arguments: tuple[str, ...], tmp_path: Path, capsys: pytest.CaptureFixture[str]

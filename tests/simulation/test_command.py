@@ -152,5 +152,5 @@ def test_invalid_or_unused_option_exits_2_and_is_named(
     arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["simulate", *arguments]) == ExitCode.ERROR
-    text = capsys.readouterr().err
-    assert (arguments[0].removeprefix("--") in text, text.count("\n")) == (True, 1)
+    (line,) = [each for each in capsys.readouterr().err.splitlines() if not each.startswith("Simulating without EVM")]
+    assert arguments[0].removeprefix("--") in line

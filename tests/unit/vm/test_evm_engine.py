@@ -36,6 +36,7 @@ from sequencer.protocol.state.state_tree import build_tree
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import GAS_PER_SLICE, Environment, Execution, Sliced, Tracer, run_to_end
 from tests.support.core.evm import MAX_ITEM_GAS
+from tests.support.tools import needs_engine
 
 ENGINE = Engine()
 SENDER = b"\xaa" * 20
@@ -160,6 +161,7 @@ def test_trace_that_outgrows_its_limit_ends_the_run_with_an_error(options: str, 
     assert raised.value.check == "trace.size"
 
 
+@needs_engine
 @pytest.mark.parametrize("size", [0, 1, 135, 136, 137, 1_000])
 def test_native_hashes_and_roots_equal_the_portable_ones(size: int) -> None:
     values = [Random(index).randbytes(1 + index % 70) for index in range(size)]
