@@ -1,15 +1,16 @@
 //! The tracers of `revm-inspectors`, with a bound on the size of what they record.
 
-use std::{convert::Infallible, error::Error};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{convert::Infallible, error::Error, num::NonZeroU64};
 
 use alloy_rpc_types_trace::parity::TraceType;
-use revm::bytecode::opcode::{SLOAD, SSTORE};
+use revm::bytecode::opcode::{CALLDATACOPY, CODECOPY, EXTCODECOPY, MCOPY, RETURNDATACOPY, SLOAD, SSTORE};
 use revm::context::{BlockEnv, TxEnv, result::ResultAndState};
 use revm::database_interface::EmptyDB;
 use revm::inspector::NoOpInspector;
-use revm::interpreter::interpreter_types::Jumps;
+use revm::interpreter::interpreter_types::{Jumps, LegacyBytecode, LoopControl};
 use revm::interpreter::{CallInputs, CallOutcome, CreateInputs, CreateOutcome, Interpreter};
-use revm::primitives::{HashSet, Log};
+use revm::primitives::{Address, HashSet, Log, U256};
 use revm::{DatabaseRef, Inspector};
 use revm_inspectors::tracing::{DebugInspector, StackSnapshotType, TracingInspector, TracingInspectorConfig};
 
@@ -50,7 +51,8 @@ impl Tracer {
             DebugInspector::Default(inspector, _) | DebugInspector::FlatCallTracer(inspector) => *inspector.config(),
             _ => TracingInspectorConfig::none(),
         };
-        Meter { host, config, storage_accesses: 0 }
+        let steps_left = if config.record_steps { config.step_limit.map_or(u64::MAX, NonZeroU64::get) } else { 0 };
+        Meter { host, config, steps_left, slots: BTreeMap::new(), copied_bytes: 0 }
     }
 
     /// Return the trace in JSON. That can take long, so it happens on another thread unless it reads the state.
@@ -84,15 +86,26 @@ impl Tracer {
 pub struct Meter<'a> {
     host: &'a Host<'a>,
     config: TracingInspectorConfig,
-    storage_accesses: usize,
+    steps_left: u64,
+    /// The storage slots that each contract has accessed.
+    slots: BTreeMap<Address, BTreeSet<U256>>,
+    /// The memory that the current instruction writes if it succeeds, which a `vmTrace` records.
+    copied_bytes: usize,
 }
 
 impl<C> Inspector<C> for Meter<'_> {
+    fn initialize_interp(&mut self, interpreter: &mut Interpreter, _: &mut C) {
+        if self.config.record_bytecode {
+            self.host.grow_trace(2 * interpreter.bytecode.bytecode_len());
+        }
+    }
+
     fn step(&mut self, interpreter: &mut Interpreter, _: &mut C) {
         self.host.pause_if_due(interpreter.gas.remaining());
-        if !self.config.record_steps {
+        if self.steps_left == 0 {
             return;
         }
+        self.steps_left -= 1;
         let mut bytes = STEP_BYTES;
         if self.config.record_stack_snapshots != StackSnapshotType::None {
             bytes += STACK_WORD_BYTES * interpreter.stack.len();
@@ -103,11 +116,25 @@ impl<C> Inspector<C> for Meter<'_> {
         if self.config.record_returndata_snapshots {
             bytes += 2 * interpreter.return_data.0.len();
         }
-        if self.config.record_state_diff && matches!(interpreter.bytecode.opcode(), SLOAD | SSTORE) {
-            self.storage_accesses += 1; // Each of these steps repeats all slots that the contract has accessed.
-            bytes += STORAGE_ENTRY_BYTES * self.storage_accesses;
+        let operand = |index| interpreter.stack.peek(index).unwrap_or_default();
+        match interpreter.bytecode.opcode() {
+            SLOAD | SSTORE if self.config.record_state_diff => {
+                let slots = self.slots.entry(interpreter.input.target_address).or_default();
+                slots.insert(operand(0));
+                bytes += STORAGE_ENTRY_BYTES * slots.len(); // Each of these steps repeats all of them.
+            }
+            CALLDATACOPY | CODECOPY | MCOPY | RETURNDATACOPY => self.copied_bytes = operand(2).saturating_to(),
+            EXTCODECOPY => self.copied_bytes = operand(3).saturating_to(),
+            _ => {}
         }
         self.host.grow_trace(bytes);
+    }
+
+    fn step_end(&mut self, interpreter: &mut Interpreter, _: &mut C) {
+        let bytes = std::mem::take(&mut self.copied_bytes);
+        if self.config.record_step_deltas && interpreter.bytecode.action().is_none() {
+            self.host.grow_trace(bytes.saturating_mul(2));
+        }
     }
 
     fn log(&mut self, _: &mut C, log: Log) {

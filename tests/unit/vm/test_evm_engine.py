@@ -161,6 +161,35 @@ def test_trace_that_outgrows_its_limit_ends_the_run_with_an_error(options: str, 
     assert raised.value.check == "trace.size"
 
 
+@pytest.mark.parametrize(
+    "program",
+    [
+        Program(op("MCOPY", 0, 0, 100_000) * 10),
+        Program(op("CODECOPY", 0, 0, 100_000) * 10),
+        Program(op("EXTCODECOPY", HELPER, 0, 0, 100_000) * 10),
+        Program(call(HELPER) * 50, (bytes(MAX_CODE_BYTES),)),
+    ],
+    ids=["mcopy", "codecopy", "extcodecopy", "calls"],
+)
+def test_vm_trace_counts_written_memory_and_the_code_of_each_call_towards_its_limit(program: Program) -> None:
+    with pytest.raises(LocalError) as raised:
+        run_to_end(start(program, MAX_ITEM_GAS, tracer=Tracer(True, '["vmTrace"]', 1 << 20))[0])
+    assert raised.value.check == "trace.size"
+
+
+@pytest.mark.parametrize(
+    ("is_parity", "options", "code"),
+    [
+        (False, '{"limit": 5}', op("JUMPDEST") + op("JUMP", 0)),
+        (False, "{}", (op("SLOAD", 0) + op("POP")) * 500),
+        (True, '["vmTrace"]', op("MCOPY", 0, 0, 2**40)),
+    ],
+    ids=["steps beyond the limit", "one slot read often", "a copy that runs out of gas"],
+)
+def test_trace_does_not_count_what_it_does_not_record(is_parity: bool, options: str, code: bytes) -> None:
+    assert run_to_end(start(Program(code), 1_000_000, tracer=Tracer(is_parity, options, 1 << 20))[0]).trace
+
+
 @needs_engine
 @pytest.mark.parametrize("size", [0, 1, 135, 136, 137, 1_000])
 def test_native_hashes_and_roots_equal_the_portable_ones(size: int) -> None:
