@@ -18,6 +18,7 @@ from sequencer_spec.types.primitives import Digest
 MIN_BASE_FEE = 10**9
 MARKER_ADDRESS = (0xB0D1).to_bytes(20)
 PLAINTEXT_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
+DELEGATION_PREFIX = b"\xef\x01\x00"
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 
 _UNSIGNED_FIELDS = {
@@ -134,6 +135,11 @@ class Transaction:
     def _encode(self, *suffix: int | None) -> bytes:
         body: bytes = rlp.encode([*(getattr(self, name) for name in _UNSIGNED_FIELDS[self.type]), *suffix])
         return bytes([self.type]) + body if self.type else body
+
+
+def is_delegation(code: bytes) -> bool:
+    """Return whether an account's code only names the contract that it delegates to (EIP-7702)."""
+    return len(code) == 23 and code.startswith(DELEGATION_PREFIX)
 
 
 def get_address(private_key: bytes) -> bytes:

@@ -15,7 +15,14 @@ from eth_hash.auto import keccak
 from trie.hexary import HexaryTrie
 
 from sequencer_spec.encoding import U64_MAX
-from sequencer_spec.ethereum import MIN_BASE_FEE, Authorization, EvmCondition, Transaction
+from sequencer_spec.ethereum import (
+    DELEGATION_PREFIX,
+    MIN_BASE_FEE,
+    Authorization,
+    EvmCondition,
+    Transaction,
+    is_delegation,
+)
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, FeeAccounts
 from sequencer_spec.state_tree import compute_state_root
@@ -28,7 +35,6 @@ from sequencer_spec.types.primitives import Digest, Height, RollupId, StateValue
 
 COINBASE = bytes(20)
 EMPTY_CODE_HASH = keccak(b"")
-DELEGATION_PREFIX = b"\xef\x01\x00"
 PRECOMPILES = (*range(0x01, 0x12), 0x100)
 ENCRYPTED_BUDGET = 0
 
@@ -172,7 +178,7 @@ class EvmRollup:
     def can_send(self, address: bytes) -> bool:
         """Return whether an account has no code (EIP-3607), or only a delegation (EIP-7702)."""
         code = self.read(f"c/{self.get_account(address).code_hash.hex()}/0")
-        return not code or (len(code) == 23 and code.startswith(DELEGATION_PREFIX))
+        return not code or is_delegation(code)
 
     def pay(self, leg: Transaction, gas: int) -> None:
         """Burn the base fee and pay the priority fee (A32). A forced transaction may offer less than both (B8)."""

@@ -18,6 +18,7 @@ from sequencer_spec.claims import (
     encode_asset_entry,
 )
 from sequencer_spec.encoding import decode
+from sequencer_spec.ethereum import is_delegation
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.vm import OUTBOX, State
 from sequencer_spec.merkle import compute_root
@@ -118,10 +119,16 @@ def _list_builtin_claims(rollup: RollupId, state: State, system: State, payees: 
             yield payees.claim_message(decode(bytes(value), CrossRollupMessage))
 
 
+def _has_key(state: State, code_hash: bytes) -> bool:
+    """Return whether an account with this code hash has no code, or only a delegation (EIP-7702)."""
+    code = state.get(f"c/{code_hash.hex()}/0")
+    return code_hash == keccak(b"") or (isinstance(code, bytes) and is_delegation(code))
+
+
 def _list_evm_claims(rollup: RollupId, state: State) -> Iterator[tuple[str, Claim]]:
     for key, value in state.items():
         match key.split("/"), value:
-            case ["a", account], bytes() if value[40:] == keccak(b""):
+            case ["a", account], bytes() if _has_key(state, value[40:]):
                 address, gwei = bytes.fromhex(account), int.from_bytes(value[8:40]) // GWEI
                 if gwei and address != NO_PAYEE:
                     yield ETHER, Claim(ClaimKind.BALANCE, compute_claim_id(rollup, key), address, gwei)

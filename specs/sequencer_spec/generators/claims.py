@@ -16,6 +16,7 @@ from sequencer_spec.claims import (
     encode_asset_entry,
 )
 from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.ethereum import DELEGATION_PREFIX
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS, assign_claims
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
@@ -106,6 +107,11 @@ def _list_assignments() -> list[Case]:
         f"s/{WITHDRAWALS_ADDRESS.hex()}/{2**160:064x}": GWEI.to_bytes(4),
         f"s/{WALLET.hex()}/{PAYEE.hex():0>64}": GWEI.to_bytes(4),
     }
+    delegation = DELEGATION_PREFIX + PAYEE
+    delegated: State = {
+        f"a/{WALLET.hex()}": _make_account(7 * GWEI, delegation),
+        f"c/{keccak(delegation).hex()}/0": delegation,
+    }
     pending_deposit = CrossRollupMessage(0, ALPHA, "eth", fill(1), BOB, 9, fill(2), 0, 0)
     return [
         case("With an L1, ether has an empty tree before any deposit", "S1.1 S1.2 S4.5 S5.1 S5.2", {}),
@@ -136,6 +142,9 @@ def _list_assignments() -> list[Case]:
             "An EVM rollup leaves contracts, dust, burned fees and the zero address to the remainder",
             "S2.1 S2.2 S3.1",
             {0: deposit(EVM, 20), EVM: evm},
+        ),
+        case(
+            "An EVM account that delegates to a contract keeps its claim", "S2.1", {0: deposit(EVM, 7), EVM: delegated}
         ),
         case("The state of an external rollup is ignored", "S3.1", {0: deposit(EXTERNAL, 8), EXTERNAL: {ether: 8}}),
         case("The state of a plug-in rollup is ignored", "S3.1", {0: deposit(PLUGIN, 8), PLUGIN: {ether: 900}}),

@@ -8,6 +8,7 @@ import pytest
 
 from sequencer.execution.engine.epoch_end import read_payable_epochs
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
@@ -74,6 +75,16 @@ def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remaind
     assert list_payable(claims, evm.ALICE) == [(WITHDRAWAL, 7), (BALANCE, funds - 16 - burned)]
     assert list_payable(claims, PAYEE) == [(WITHDRAWAL, 9)]
     assert list_payable(claims, RECOVERY) == [(REMAINDER, burned)]
+
+
+def test_S2_account_that_delegates_to_a_contract_keeps_its_claim() -> None:
+    chain = ClaimsHarness()
+    chain.enter(deposit(EVM, 10**9, evm.ALICE), deposit(EVM, 7, evm.BOB))
+    fields = {"chain_id": evm.CHAIN_A, "gas": 100_000, "max_fee_per_gas": MIN_BASE_FEE, "to": PAYEE}
+    sponsored = Transaction(sender=evm.ALICE, **fields, **evm.authorize(evm.BOB, PAYEE, nonce=0))  # type: ignore[arg-type]
+    claims = chain.close(evm.encode_plain(sponsored))
+    assert read_account(chain.engine.get_state(EVM), evm.BOB).code_hash != EMPTY_CODE_HASH
+    assert list_payable(claims, evm.BOB) == [(BALANCE, 7)]
 
 
 def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether() -> None:
