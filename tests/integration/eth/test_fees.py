@@ -37,8 +37,6 @@ async def test_blocks_receipts_and_suggestions_follow_the_base_fee(congested: Et
     assert int(await node.call("eth_gasPrice"), 16) > MIN_BASE_FEE
     assert int(await node.call("eth_maxPriorityFeePerGas"), 16) > 0
     assert await node.call("eth_gasPrice", path="/evm/evm-b") == hex(MIN_BASE_FEE)
-    _, message = await node.fail("eth_estimateGas", {"from": ALICE, "to": BOB, "gasPrice": hex(MIN_BASE_FEE)})
-    assert message.startswith("max fee per gas less than block base fee")
     before = int(await node.call("eth_getBalance", ALICE), 16)
 
     async with EvmClient(node.url) as client:
@@ -59,6 +57,13 @@ async def test_blocks_receipts_and_suggestions_follow_the_base_fee(congested: Et
 async def test_metrics_show_the_base_fee_of_each_rollup(congested: EthNode) -> None:
     congested_fee, idle_fee = await congested.cluster.get_metrics("val0", "sequencer_base_fee_wei")
     assert congested_fee > idle_fee == MIN_BASE_FEE
+
+
+async def test_estimate_accepts_every_fee_that_a_submission_accepts(congested: EthNode) -> None:
+    call = {"from": ALICE, "to": BOB}
+    assert await congested.call("eth_estimateGas", call | {"maxFeePerGas": hex(MIN_BASE_FEE)}) == hex(21_000)
+    _, message = await congested.fail("eth_estimateGas", call | {"maxFeePerGas": hex(MIN_BASE_FEE - 1)})
+    assert message.startswith("max fee per gas less than block base fee")
 
 
 async def test_plaintext_gets_headroom_and_is_not_sent_below_the_base_fee(congested: EthNode) -> None:

@@ -11,6 +11,7 @@ from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import (
@@ -85,6 +86,8 @@ class CallState:
             self._environment = self.vm.get_environment(BlockContext(0, 1_000 * (head.timestamp + 1)))
         else:
             self._environment = Environment.from_header(self._chain_id, head)
+        # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
+        self._min_fee = MIN_BASE_FEE if is_next_block else head.base_fee_per_gas
 
     def read(self, call: api.CallObject, max_gas: int, path: str = "$.transaction") -> Transaction:
         """Convert and check a call object, and lower its gas limit to what the sender can pay for."""
@@ -100,8 +103,9 @@ class CallState:
             raise make_error(f"chainId does not match node's (have={transaction.chain_id}, want={self._chain_id})")
         check_call(transaction)
         fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
-        if 0 < fee < (base_fee := self._environment.base_fee):
-            raise make_error(f"max fee per gas less than block base fee: maxFeePerGas: {fee}, baseFee: {base_fee}")
+        if 0 < fee < self._min_fee:
+            fees = f"maxFeePerGas: {fee}, baseFee: {self._environment.base_fee}"
+            raise make_error(f"max fee per gas less than block base fee: {fees}")
         if balance < (cost := gas * fee + transaction.value):
             funds = f"address 0x{transaction.sender.hex()} have {balance} want {cost}"
             raise make_error(f"insufficient funds for gas * price + value: {funds}")
