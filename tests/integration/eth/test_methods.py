@@ -13,7 +13,7 @@ import yaml
 from jsonschema import Draft201909Validator
 
 from sequencer.api.encoding import to_json
-from sequencer.api.ethereum import format_authorization
+from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, format_authorization
 from sequencer.node.rpc.eth import filters, logs
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.protocol.ethereum.authorization import Authorization
@@ -217,6 +217,23 @@ async def test_authorization_applies_in_an_estimate_and_is_listed_in_its_transac
     assert (await node.call("eth_getTransactionByHash", receipt["transactionHash"]))["authorizationList"] == listed
     _, message = await node.fail("eth_sendRawTransaction", sign(node.wallet.make(sender=CAROL, nonce=2)).raw)
     assert message.startswith("gapped-nonce tx from delegated accounts")
+
+
+async def test_refused_request_recovers_no_signers_of_authorizations(
+    node: EthNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authorizations = (Authorization(CHAIN_A, BOB, 0, r=1, s=1),) * (MAX_CALL_AUTHORIZATIONS + 1)
+    raw = sign(node.wallet.make(type=SET_CODE, authorizations=authorizations, gas=10**7)).raw
+    listed = to_json([format_authorization(authorizations[0])])
+    call = {"chainId": hex(CHAIN_A), "from": ALICE, "to": BOB, "authorizationList": listed}
+    recovered: list[Authorization] = []
+    monkeypatch.setattr(Authorization, "recover", lambda each: recovered.append(each) or each)  # type: ignore[func-returns-value]
+
+    for leg in (raw, call):
+        assert "not supported in a bundle" in (await node.fail("seq_simulateRawBundle", {"txs": [leg]}))[1]
+    assert not recovered
+    assert (await node.fail("trace_rawTransaction", raw, ["trace"]))[1].startswith("too many authorizations")
+    assert not recovered
 
 
 async def test_header_fields_hash_to_the_block_hash_and_a_call_sees_its_randomness(node: EthNode) -> None:

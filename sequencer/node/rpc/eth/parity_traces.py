@@ -10,7 +10,7 @@ from msgspec import Raw, Struct, field
 from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.ethereum import HashParams
+from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
@@ -27,7 +27,12 @@ from sequencer.node.rpc.eth.tracing import (
 )
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import read_account
-from sequencer.protocol.ethereum.transaction import InvalidTransactionError, decode_transaction
+from sequencer.protocol.ethereum.transaction import (
+    InvalidTransactionError,
+    parse_transaction,
+    recover_authorities,
+    recover_sender,
+)
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.vm.evm.execution import Tracer
 
@@ -157,11 +162,14 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
     if len(params.data) > MAX_ITEM_BYTES:
         raise make_error(f"oversized data: transaction size {len(params.data)}, limit {MAX_ITEM_BYTES}")
     try:
-        transaction = decode_transaction(params.data)
+        transaction = recover_sender(parse_transaction(params.data))
     except InvalidTransactionError as error:
         raise make_error(str(error)) from None
     if transaction.gas > (cap := chain.limits.max_call_gas):
         raise make_error(f"transaction gas limit too high (cap: {cap}, tx: {transaction.gas})")
+    if (count := len(transaction.authorizations)) > MAX_CALL_AUTHORIZATIONS:
+        raise make_error(f"too many authorizations to trace (limit: {MAX_CALL_AUTHORIZATIONS}, tx: {count})")
+    transaction = recover_authorities(transaction)
     async with slots.hold():
         state = await open_state(chain, "pending" if params.block is None else params.block)
         if transaction.nonce != (nonce := read_account(state.vm.state, transaction.sender).nonce):

@@ -15,6 +15,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
+from sequencer.node.http.cpu_budget import cpu_checkpoint
 from sequencer.node.rpc.eth.calls import check_call, guess_gas_limit, read_call
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import format_log
@@ -26,10 +27,16 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.binding import add_marker, get_markers
 from sequencer.protocol.ethereum.state import read_account
-from sequencer.protocol.ethereum.transaction import InvalidTransactionError, Transaction, decode_transaction
+from sequencer.protocol.ethereum.transaction import (
+    InvalidTransactionError,
+    Transaction,
+    parse_transaction,
+    recover_sender,
+)
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, make_evm_bundle
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 
@@ -41,7 +48,7 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
     """Return the outcome of a bundle and of each leg. An inadmissible bundle raises the error of a submission."""
     async with slots.hold():
         base = chain.backend.make_runner()
-        bundle, open_legs = _read_bundle(params.bundle, base, chain.genesis.item_rules)
+        bundle, open_legs = await _read_bundle(params.bundle, base, chain.genesis.item_rules)
         result = await _run(base, bundle)
         estimates = await _estimate(base, bundle, result, open_legs)
     legs = []
@@ -62,7 +69,7 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
     return {"status": "committed" if is_committed else "aborted", "reason": result.outcome.reason, "legs": legs}
 
 
-def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tuple[EvmBundle, list[int]]:
+async def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tuple[EvmBundle, list[int]]:
     """Return the bundle and the indices of the legs whose gas limit is to be estimated."""
     if raw.valid_until is not None and not any(isinstance(leg, dict) for leg in raw.txs):
         checked = check_item(encode_bundle(raw), rules, verify_ed25519)
@@ -72,6 +79,7 @@ def _read_bundle(raw: api.RawBundle, runner: EvmRunner, rules: ItemRules) -> tup
         return checked, []
     legs: list[Transaction] = []
     for index, value in enumerate(raw.txs):
+        await cpu_checkpoint()
         legs.append(_read_leg(value, legs, runner, rules, f"$.bundle.txs[{index}]"))
     open_legs = [index for index, leg in enumerate(raw.txs) if _lacks_gas_limit(leg)]
     terms = EvmTerms(raw.valid_until or U64_MAX, expand_evm_conditions(raw.conditions or (), "$.bundle.conditions"))
@@ -91,8 +99,8 @@ def _read_leg(
     value: object, earlier: Sequence[Transaction], runner: EvmRunner, rules: ItemRules, path: str
 ) -> Transaction:
     if not isinstance(value, dict):
-        try:
-            return decode_transaction(api.read_data(value, path))
+        try:  # A bundle with authorizations is refused, so their signers are not worth recovering.
+            return recover_sender(parse_transaction(api.read_data(value, path, MAX_ITEM_BYTES)))
         except InvalidTransactionError as error:
             raise make_error(f"{error} (at {path})") from None
     call = from_json(value, api.CallObject, path)
@@ -100,6 +108,8 @@ def _read_leg(
         raise DecodeError(f"{path}.chainId", f"must be one of {', '.join(map(hex, rules.evm_rollups))}")
     if call.sender is None:
         raise DecodeError(f"{path}.from", "is missing")
+    if call.authorization_list:
+        raise DecodeError(f"{path}.authorizationList", "is not supported in a bundle; send the transaction alone first")
     vm = runner.vms[rules.evm_rollups[call.chain_id]]
     leg = read_call(call, vm.state, vm.base_fee, rules.max_item_gas, path)
     leg = structs.replace(leg, max_fee_per_gas=leg.max_fee_per_gas or vm.base_fee)
