@@ -49,9 +49,9 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=2,
+        seed=0,
     ),
-    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B")),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B"), seed=1),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
@@ -75,10 +75,10 @@ _AGREEMENT = (
         "lane_advance_unbounded",
         "V5",
         (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=35,
+        seed=36,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
-    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
     Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("timestamp_manipulator")),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     Mutant("notarize_after_nullify", "V11", Edit("$_.NULLIFY not in $_", "True"), killed_by=("V11", "I9")),
@@ -101,7 +101,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=8),
     Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
@@ -247,7 +247,7 @@ _LIVENESS = (
         ),
     ),
     Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
-    Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",)),
+    Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",), seed=1),
     Mutant("leaders_stop_proposing", "I12", Edit("$_", "now.wall_ms > 1_700_000_045_000 or $MATCH")),
     Mutant("no_idle_blocks", "P4", Edit("$_", "2**60"), killed_by=("I12",)),
     Mutant("timeout_too_short", "T2", Edit("$A if $PROPOSED else $_", "$A if $PROPOSED else 1")),
@@ -259,7 +259,7 @@ _LIVENESS = (
         killed_by=("T2", "T3"),
         options=_byzantine("silent_leader"),
     ),
-    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=4),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=8),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=4),
@@ -272,7 +272,7 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=6),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=19),
 )
 
 _EXECUTION = (
@@ -312,7 +312,7 @@ _EVIDENCE = (
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
-        seed=25,
+        seed=28,
     ),
 )
 
@@ -356,7 +356,7 @@ _ATOMICITY = (
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0"), seed=1),
-    Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=6),
+    Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=15),
     Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=6),
 )
 
@@ -384,9 +384,9 @@ _RESERVES = (
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=2),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
-    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=4),
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
     Mutant(
@@ -397,7 +397,7 @@ _EPOCHS = (
         scenario=scenarios.restart_after_unordered_batch,
         scenario_only=True,
     ),
-    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=1),
+    Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=5),
     Mutant(
         "other_epoch_accepted",
         "E6",
