@@ -7,7 +7,7 @@ advances only when it can do so in each of them.
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count, takewhile
@@ -16,6 +16,7 @@ from typing import Any
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
+from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import ChannelKey, Digest, Nonce, TableBounds
 
@@ -25,6 +26,8 @@ MAX_BYTES = 64 << 20
 MAX_BYTES_PER_PAYER = 48 << 20
 MAX_BYTES_TO_PARK = 4 << 20
 """A payer whose transactions would exceed this size cannot add a parked one, which might never pay a fee."""
+RESERVED_SHARE = 1 / 16
+"""The part of both limits that one gas budget's transactions may fill even if another's have filled their share."""
 MAX_AGE_MS = 120_000
 """A transaction that is parked, or that validators ignore, is evicted at this age."""
 MAX_SUCCESSORS = 16
@@ -103,6 +106,8 @@ class TransactionQueues:
         self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
         self._bytes = PayerTotals()
+        self._entries_by_budget: Counter[BudgetId] = Counter()
+        self._bytes_by_budget: Counter[BudgetId] = Counter()
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
@@ -138,9 +143,22 @@ class TransactionQueues:
 
     def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> float:
         """Return the part of the mempool that an entry may fill if others already wait for the same capacity."""
+        if entry.decryption_pacer is None and all(self._has_reserve(each.budget) for each in entry.signed.demands):
+            return 7 / 8
         if _extends_queue(entry, queues):
             return 1 / 4
         return 3 / 4 if entry.pacer is not None and self._pacer.outbids_waiting(entry.signed.demands) else 1 / 2
+
+    def _has_reserve(self, budget: BudgetId) -> bool:
+        used = max(self._entries_by_budget[budget] / MAX_ENTRIES, self._bytes_by_budget[budget] / MAX_BYTES)
+        return used < RESERVED_SHARE
+
+    def _count(self, entry: MempoolEntry, sign: int) -> None:
+        """Record that an entry has been added (`sign` is 1) or removed (-1)."""
+        self._bytes.add(entry.payer, sign * entry.size)
+        for budget in {each.budget for each in entry.signed.demands} if entry.pacer is not None else ():
+            self._entries_by_budget[budget] += sign
+            self._bytes_by_budget[budget] += sign * entry.size
 
     def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
         """Return whether a new entry exceeds this share of a limit of the whole mempool."""
@@ -150,7 +168,7 @@ class TransactionQueues:
         """Add an entry to the queues of its channels, and return the older ones that use one of its nonces."""
         self.channels.update(queues)
         self.entries[entry.id] = entry
-        self._bytes.add(entry.payer, entry.size)
+        self._count(entry, 1)
         conflicts: dict[Digest, MempoolEntry] = {}
         for key, sequence in entry.nonces:
             slot = queues[key].slots.setdefault(sequence, [])
@@ -167,7 +185,7 @@ class TransactionQueues:
     def remove(self, entry: MempoolEntry) -> list[tuple[Nonce, MempoolEntry | None]]:
         """Remove an entry, and return each of its nonces with the newest remaining entry that uses it."""
         del self.entries[entry.id]
-        self._bytes.add(entry.payer, -entry.size)
+        self._count(entry, -1)
         entry.leave_backlog()
         remaining, gaps = [], []
         for key, sequence in entry.nonces:

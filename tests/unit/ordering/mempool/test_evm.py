@@ -241,6 +241,18 @@ def test_O10_spent_budget_refuses_new_transactions_instead_of_evicting_accepted_
     assert [result.status for block in node.blocks for result in block.results] == [Status.COMMIT] * 10
 
 
+def test_O10_rollup_that_fills_the_mempool_leaves_a_reserve_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.ordering.mempool.queues.MAX_ENTRIES", 64)
+    node = Node(evm_gas_burst=21_000, evm_gas_per_second=21_000)
+    for _ in range(2):  # The second round shows that executed transactions no longer count.
+        for chain_id, accepted in ((CHAIN_A, 16), (CHAIN_B, 4)):
+            first = node.get_account(chain_id, ALICE).nonce
+            reasons = [node.submit(encode_plain(node.make(chain_id, nonce=first + n))) for n in range(accepted + 1)]
+            assert reasons == [None] * accepted + [Reason.QUEUE_FULL]
+        while node.mempool.size:
+            node.order(step_ms=2_000)
+
+
 def list_tips(node: Node) -> list[int]:
     """Execute blocks until the mempool is empty, and return the tip of each transaction in the order of execution."""
     while node.mempool.size:
