@@ -101,12 +101,15 @@ async def test_R2_peer_with_a_corrupt_snapshot_is_reported_and_another_is_used(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
     cluster = await start_pruned(nursery, tmp_path)
-    with BitRot([cluster.get_home("val0")]):  # The full node tries val0 first.
-        await cluster.start_full_node(FULL)
-
-        await cluster.wait_for_height(await cluster.get_height("val1") + 3, FULL)
-
-        assert list((await get_status(cluster, FULL))["faulty_snapshot_peers"]) == ["val0"]
+    with BitRot([cluster.get_home("val0")]):
+        # A full node tries val0 first, unless val0's offer is late or for an older snapshot.
+        for name in (f"full{number}" for number in range(8)):
+            await cluster.start_full_node(name)
+            await cluster.wait_for_height(await cluster.get_height("val1") + 3, name)
+            if faulty := list((await get_status(cluster, name))["faulty_snapshot_peers"]):
+                break
+            await cluster.kill(name)
+    assert faulty == ["val0"]
     nursery.cancel_scope.cancel()
 
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.27;
 
-import {Settlement} from "../../../../sequencer/api/contracts/src/Settlement.sol";
+import {Settlement} from "../../../../../sequencer/api/contracts/src/Settlement.sol";
 
 /// @dev The cheatcodes that these tests use. Declaring them avoids a dependency on forge-std.
 interface Vm {
