@@ -166,11 +166,9 @@ def test_B1_epoch_ends_only_with_a_quorum_of_l1_signatures(signing: int) -> None
 
 def test_D1_proposal_that_a_late_peers_hello_enables_is_logged_before_it_is_repeated_to_that_peer() -> None:
     cluster = ReplicaCluster(GENESIS)
-    cluster.run(5_000, lambda: any(replica.committee.epoch == 1 for replica in cluster.replicas.values()))
-    committee = next(replica.committee for replica in cluster.replicas.values() if replica.committee.epoch == 1)
-    leader = committee.get_leader(1)
+    leader = cluster.replicas[0].engine.committees.get_committee(1).get_leader(1)
     late = (leader + 1) % 4
-    cluster.is_dropped = lambda source, _, message: source == late and isinstance(message, Hello)
+    cluster.is_dropped = lambda source, _, message: source == late and isinstance(message, Hello) and message.epoch == 1
     run_to_epoch(cluster, 1)
     cluster.run(cluster.now_ms + 20)
     hello = [each.message for each in cluster.find(late, out.Send) if isinstance(each.message, Hello)][-1]

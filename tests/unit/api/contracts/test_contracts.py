@@ -21,7 +21,7 @@ COMMITTED, NO_MESSAGE = "committed", "Mailbox: no such message"
 SEND, TAKE = "send(uint256,address,bytes32,bytes)", "take(uint256,address,bytes32)"
 BRIDGE, CLAIM = "bridge(uint256,address,uint256)", "claim(uint256,address)"
 SWAP = "swap(address,uint256,uint256,address)"
-DELEGATOR, RECORDER, REPEATER = (number.to_bytes(20) for number in (0x100, 0x200, 0x300))
+DELEGATOR, RECORDER, REPEATER = (number.to_bytes(20) for number in (0x1100, 0x1200, 0x1300))
 CONTRACTS = {
     # Runs the mailbox's code on its own calldata by DELEGATECALL, and passes on a revert.
     DELEGATOR: bytes.fromhex("365f5f37" "5f5f365f61b0d25af4" "601857" "3d5f5f3e3d5ffd" "00" "5b00"),
