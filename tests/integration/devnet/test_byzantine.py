@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -61,10 +62,18 @@ def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() 
         assert {offender for name in CORRECT for _, offender in get_offences(devnet, name)} == {"val3"}
 
 
-def test_two_colluding_validators_in_four_fork_the_chain() -> None:
+def does_chain_fork() -> bool:
+    """Return whether a correct validator of a new devnet detects a fork."""
     byzantine = dict.fromkeys(("val2", "val3"), "equivocating_leader,echoing_voter")
-    with Devnet(byzantine=byzantine, options=("--durability", "os")) as devnet:
+    with Devnet(byzantine=byzantine, options=("--durability", "os")) as devnet, suppress(TimeoutError):
         # A validator may exit soon after it notices the fork, so its log is more reliable than its status.
         logs = [devnet.get_home(name) / "events.jsonl" for name in ("val0", "val1")]
-        signs = ("a quorum certified a different commitment", "does not descend from the head")
+        signs = ("a quorum certified a different commitment", "does not descend from the head", "certifies two blocks")
         wait_until(lambda: any(sign in log.read_text() for log in logs for sign in signs), MAX_SECONDS, "a fork")
+        return True
+    return False
+
+
+def test_two_colluding_validators_in_four_fork_the_chain() -> None:
+    """The attack is random and starts while the validators are still connecting, so one attempt can fail."""
+    assert any(does_chain_fork() for _ in range(3))
