@@ -38,6 +38,7 @@ from sequencer.vm.evm.execution import GAS_PER_SLICE, Environment, Execution, Sl
 from tests.support.core.evm import MAX_ITEM_GAS
 from tests.support.tools import needs_engine
 
+pytestmark = needs_engine
 ENGINE = Engine()
 SENDER = b"\xaa" * 20
 ENVIRONMENT = Environment(chain_id=901, number=1, timestamp=1, gas_limit=MAX_ITEM_GAS)
