@@ -10,7 +10,7 @@ from sequencer.protocol.ethereum import native
 
 
 def compute_portable_keccak(data: bytes) -> bytes:
-    """Return the same result as `keccak` without the native extension, which takes about eight times as long."""
+    """Return the same result as `keccak` without the native extension, but more slowly."""
     return Keccak_Hash(data, 32, False).digest()
 
 

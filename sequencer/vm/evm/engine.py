@@ -10,7 +10,6 @@ from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import native
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
-from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Fork, Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
@@ -24,6 +23,7 @@ from sequencer.vm.evm.execution import (
 )
 
 RESPONSIVE_WAIT_SECONDS = 0.002
+"""The `Engine.wait_seconds` of a node, which must keep voting while another thread works."""
 _GETH_ERRORS = {
     "Revert": REVERTED,
     "OutOfGas": "out of gas",
@@ -154,8 +154,7 @@ def _apply_change(journal: Journal, change: _AccountChange) -> None:
         nonce, balance, code_hash = change.account
         account = layout.Account(nonce, int.from_bytes(balance), code_hash)
         journal.set(layout.make_account_key(change.address), account.to_bytes())
-    if change.code:
-        for key, chunk in layout.list_code_entries(keccak(change.code), change.code):
+        for key, chunk in layout.list_code_entries(code_hash, change.code):
             journal.set(key, chunk)
     for slot, value in change.storage:
         journal.set(layout.make_storage_key(change.address, int.from_bytes(slot)), value)

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
 
 GAS_PER_SLICE = 100_000
-"""A running transaction pauses whenever it has consumed this much gas, which takes about 7 ms at worst."""
+"""A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]
