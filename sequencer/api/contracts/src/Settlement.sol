@@ -34,11 +34,12 @@ contract Settlement {
         bool isLeft;
     }
 
-    /// @dev The hash chain and the deposited gwei up to and including one entry, and the time of that entry.
+    /// @dev The hash chain and the deposited gwei up to and including one entry, and the time and block of that entry.
     struct Prefix {
         bytes32 hash;
         uint64 deposited;
         uint64 time;
+        uint64 blockNumber;
         bool isRefunded;
     }
 
@@ -230,6 +231,12 @@ contract Settlement {
         return (prefixes[count].hash, prefixes[count].deposited);
     }
 
+    /// @notice The number of the block that emitted the entry with this index, or zero if there is no such entry. It
+    /// spares readers a search through the logs.
+    function entryBlock(uint64 index) external view returns (uint64) {
+        return prefixes[index + 1].blockNumber;
+    }
+
     /// @notice Whether the entry with this index is a deposit that has been refunded.
     function isRefunded(uint64 index) external view returns (bool) {
         return prefixes[index + 1].isRefunded;
@@ -252,7 +259,8 @@ contract Settlement {
         return _countUnits(itemBytes) * _getPrice();
     }
 
-    /// @dev A unit is at least 1/64 of a segment, which holds 64 entries, 16 forced items or 48 KiB (B4).
+    /// @dev A unit is at least 1/64 of a segment, which holds 64 entries, 16 forced items or 48 KiB (B4). A forced
+    /// item has at most 500,000 gas (B8), so a unit also stands for at most 125,000 gas.
     function _countUnits(uint256 itemBytes) private pure returns (uint256) {
         return 4 + itemBytes / 1024;
     }
@@ -277,7 +285,8 @@ contract Settlement {
     function _append(bytes memory entry, uint64 amount) private {
         uint64 index = inboxCount++;
         bytes32 hash = _link(prefixes[index].hash, entry);
-        prefixes[index + 1] = Prefix(hash, prefixes[index].deposited + amount, uint64(block.timestamp), false);
+        uint64 deposited = prefixes[index].deposited + amount;
+        prefixes[index + 1] = Prefix(hash, deposited, uint64(block.timestamp), uint64(block.number), false);
         emit InboxEntry(index, entry, hash);
     }
 
