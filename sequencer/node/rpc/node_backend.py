@@ -260,8 +260,11 @@ class NodeBackend:
 
     async def get_certificate(self, from_height: Height) -> CommitmentCertificate | None:
         if from_height in self._publisher.recent or from_height > self._publisher.height:
-            return self._publisher.recent.get_certificate_covering(from_height)
-        return await self._read(self._reader.get_certificate_covering, from_height)
+            certificate = self._publisher.recent.get_certificate_covering(from_height)
+        else:
+            certificate = await self._read(self._reader.get_certificate_covering, from_height)
+        # A node that catches up learns certificates before their blocks, without which they prove nothing.
+        return None if certificate is None or certificate.height > self._publisher.height else certificate
 
     async def get_account(self, address: Address) -> AccountResponse:
         await cpu_checkpoint()

@@ -16,7 +16,9 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.node_backend import DRY_RUN_TIMEOUT_SECONDS, NodeBackend, describe_rollups
 from sequencer.node.runtime.publisher import Publisher
+from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from tests.support.core.execution import make_child
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, ExternalHarness, write_leg
 
@@ -60,6 +62,20 @@ async def test_dry_run_is_unavailable_if_the_block_does_not_end(autojump_clock: 
     with pytest.raises(UnavailableError):
         await node.backend.simulate_bundle(node.item, is_signed=False)
     assert trio.current_time() - start == pytest.approx(DRY_RUN_TIMEOUT_SECONDS)
+
+
+async def test_certificate_is_not_served_before_its_block() -> None:
+    """A node that catches up learns certificates of blocks that it has yet to execute."""
+    node = Node()
+    node.engine.step(1)
+    node.publisher.on_executed(node.engine.finish())
+    ahead = CommitmentCertificate(0, 3, ZERO_DIGEST, b"", ())
+    node.publisher.on_certified(ahead)
+    assert await node.backend.get_certificate(2) is None
+    assert await node.backend.get_certificate(3) is None
+    node.engine.begin(make_child(node.engine.header), [])
+    node.publisher.on_executed(node.engine.complete())
+    assert await node.backend.get_certificate(2) == ahead
 
 
 def test_only_executors_report_their_own_resolved_height_of_an_external_rollup() -> None:

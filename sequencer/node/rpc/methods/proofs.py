@@ -40,10 +40,8 @@ from sequencer.protocol.state.state_proof import KeyProof
 
 LEAVES_PER_UNIT = 16
 """Merkle leaves hashed per rate-limit unit. One leaf takes about 5 µs."""
-CERTIFICATE_WAIT_SECONDS = 1.0
-"""How long to wait for the latest certificate to reach the store."""
-FIRST_CERTIFICATE_WAIT_SECONDS = 8.0
-"""A new network accepts bundles before it has a certificate, so a client that encrypts should not fail either."""
+CERTIFICATE_WAIT_SECONDS = 8.0
+"""How long to wait for the latest certificate and its block to reach the store."""
 
 
 class CertifiedBlock(NamedTuple):
@@ -92,7 +90,8 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
 async def get_next_committee(call: CallContext, params: methods.NoParams) -> NextCommitteeResponse:
     """Return the committee that the latest certified commitment names as the next one."""
     update_count = 0
-    with trio.move_on_after(FIRST_CERTIFICATE_WAIT_SECONDS):
+    # A new network accepts bundles before it has a certificate, so a client that encrypts should not fail either.
+    with trio.move_on_after(CERTIFICATE_WAIT_SECONDS):
         while not (await call.backend.get_status()).certified_height:
             update_count = await call.backend.wait_for_update(update_count)
     block, later, certificate = await _get_certified_block(call, await _choose_height(call, None))
@@ -190,7 +189,7 @@ async def _choose_height(call: CallContext, height: Height | None) -> Height:
     """Return the requested height, by default the latest certified one, after checking that it is certified."""
     if height is None:
         height, update_count = (await call.backend.get_status()).certified_height, 0
-        # The status can report a certificate just before the store has written it.
+        # The status can report a certificate before the store has written it and its block.
         with trio.move_on_after(CERTIFICATE_WAIT_SECONDS):
             while height and await call.backend.get_certificate(height) is None:
                 update_count = await call.backend.wait_for_update(update_count)
