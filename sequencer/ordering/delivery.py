@@ -57,6 +57,10 @@ class DeliveryQueue:
         """Queue the next finalized header."""
         self._waiting.append((header, finalization))
 
+    def list_waiting(self, count: int) -> list[tuple[BlockHeader, Certificate | None]]:
+        """Return the oldest `count` queued headers with their finalizations."""
+        return list(islice(self._waiting, count))
+
     def pop_ready(self, sources: Sequence[ValidatorIndex], now: Instant) -> FinalizedBlock | None:
         """Pop the next block if it is complete. Otherwise fetch its batches from `sources` and return None (O1, L6)."""
         if not self._waiting:

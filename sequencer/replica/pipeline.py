@@ -19,6 +19,7 @@ from sequencer.ordering.delivery import DeliveryQueue
 from sequencer.ordering.lanes.spam import ItemClass
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.host.peer_messages import MAX_SYNC_HEADERS
 from sequencer.protocol.items.item import (
     INVALID_ITEM_KIND,
     CertifiedSegment,
@@ -156,6 +157,13 @@ class ExecutionPipeline:
     def supplied_height(self) -> Height:
         """The height up to which execution needs nothing more from peers. Sync continues from there."""
         return self.delivered.height - self.lacks_shares
+
+    def list_paused_blocks(self) -> tuple[FinalizedBlock, ...]:
+        """Return the block that lacks shares and those behind it, without batches. It is empty unless one does."""
+        if self._block is None or not self.lacks_shares:
+            return ()
+        waiting = ((self._block.header, self._block.finalization), *self._delivery.list_waiting(MAX_SYNC_HEADERS))
+        return tuple(FinalizedBlock(header, finalization, ()) for header, finalization in waiting)
 
     def advance(self, sources: Sequence[ValidatorIndex], now: Instant) -> Iterator[FinishedBlock]:
         """Execute one slice, fetching missing batches from the peers in `sources`.

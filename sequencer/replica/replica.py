@@ -339,7 +339,8 @@ class Replica:
             case events.L1FinalityViolated(reason):
                 self._services.inbox.halt(reason)
             case events.BlocksLoaded():
-                _append(effects, self._services.block_server.on_loaded(event))
+                paused = self._epoch.pipeline.list_paused_blocks()
+                _append(effects, self._services.block_server.on_loaded(event, paused))
             case events.BatchesLoaded():
                 _append(effects, self._services.block_server.on_batches_loaded(event))
             case events.EpochChangesLoaded():
@@ -375,7 +376,8 @@ class Replica:
             case Hello():
                 self._on_hello(peer, message, effects, now)
             case SyncRequest():
-                _append(effects, self._services.block_server.on_sync(peer, message, self.engine.height))
+                paused = self._epoch.pipeline.list_paused_blocks()
+                _append(effects, self._services.block_server.on_sync(peer, message, self.engine.height, paused))
             case SyncResponse():
                 self._on_sync_response(peer, message, now)
             case GetEpochChanges():

@@ -7,6 +7,10 @@ requests are dropped. The node also uses the `make_*` functions to respond to fu
 
 from __future__ import annotations
 
+from itertools import pairwise
+
+from msgspec import structs
+
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.host.effects import (
@@ -27,6 +31,7 @@ from sequencer.protocol.host.events import (
 from sequencer.protocol.host.peer_messages import (
     MAX_MESSAGE_BYTES,
     MAX_SYNC_BLOCKS,
+    MAX_SYNC_HEADERS,
     Batches,
     BlockShares,
     EpochChanges,
@@ -75,13 +80,19 @@ class BlockServer:
         """The number of batch requests in progress."""
         return len(self._fetches)
 
-    def on_sync(self, peer: ValidatorId, request: SyncRequest, executed: Height) -> LoadBlocks | Send | None:
-        """Load the requested blocks, or respond with none if they are above the `executed` height."""
+    def on_sync(
+        self, peer: ValidatorId, request: SyncRequest, executed: Height, paused: tuple[FinalizedBlock, ...] = ()
+    ) -> LoadBlocks | Send | None:
+        """Load the requested blocks, or respond at once if they are above the `executed` height.
+
+        `paused` holds the finalized blocks above that height if the first of them waits for decryption shares.
+        """
         if peer in self._syncs.values():
             self.requests_rejected += 1
             return None
         if request.from_height > executed or request.count == 0:
-            return Send(peer, SyncResponse((), None))
+            is_next = request.from_height == executed + 1 and request.count > 0
+            return Send(peer, SyncResponse(_link_to_finalization(paused) if is_next else (), None))
         number = self._allocate_number()
         self._syncs[number] = peer
         return LoadBlocks(number, request.from_height, request.count)
@@ -118,12 +129,15 @@ class BlockServer:
         number, self._next_request = self._next_request, self._next_request + 1
         return number
 
-    def on_loaded(self, loaded: BlocksLoaded) -> Send | None:
-        """Respond to a block request."""
+    def on_loaded(self, loaded: BlocksLoaded, paused: tuple[FinalizedBlock, ...] = ()) -> Send | None:
+        """Respond to a block request. If no stored block has a finalization, one of the `paused` blocks may."""
         peer = self._syncs.pop(loaded.request, None)
         if peer is None:
             return None
-        return Send(peer, make_blocks_response(loaded))
+        response = make_blocks_response(loaded)
+        if paused and not response.blocks and loaded.blocks:
+            response = structs.replace(response, blocks=_link_to_finalization((*loaded.blocks, *paused)))
+        return Send(peer, response)
 
 
 def make_batches_response(lane: ValidatorIndex, loaded: BatchesLoaded) -> Batches:
@@ -153,6 +167,16 @@ def make_blocks_response(loaded: BlocksLoaded) -> SyncResponse:
         return SyncResponse((), None, loaded.oldest, loaded.newest, None, first_shares)
     change = change if blocks[-1].header.is_closing else None
     return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change, first_shares)
+
+
+def _link_to_finalization(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
+    """Return the headers up to the first finalization, if they are consecutive and fit one response.
+
+    This serves blocks that nobody can execute until the requester has them and releases its shares (H10).
+    """
+    headers = _drop_unproven(_limit_size(_headers_only(blocks[:MAX_SYNC_HEADERS], None)), None)
+    is_consecutive = all(child.header.parent_digest == parent.header.digest for parent, child in pairwise(headers))
+    return headers if is_consecutive else ()
 
 
 def _is_proven(block: FinalizedBlock, change: EpochChange | None) -> bool:

@@ -256,7 +256,7 @@ def test_H10_shares_are_served_for_a_block_whose_finalization_is_that_of_a_waiti
     cluster.is_dropped = lambda source, target, message: target != 0 and message in list_released(cluster, source)[:1]
     run_to_sequence(cluster, 1, payer=1)
     responses = [each.message for each in cluster.find(0, out.Send) if isinstance(each.message, SyncResponse)]
-    assert any(each.first_shares is not None and not each.blocks for each in responses)
+    assert any(each.first_shares is not None for each in responses)
 
 
 def test_H10_full_node_and_restarted_validator_catch_up_with_the_stored_shares() -> None:
@@ -370,3 +370,27 @@ def test_O11_bundles_that_find_their_block_full_are_retried() -> None:
     run_to_sequence(cluster, 70, payer=1)
     run_to_sequence(cluster, 4)
     assert {each.reason for each in list_results(cluster)} == {"", "DECRYPTION_FULL", "SEQUENCE_GAP"}
+
+
+@pytest.mark.parametrize("is_final_alone", [True, False])
+def test_H10_returning_validator_whose_shares_are_needed_gets_blocks_that_nobody_has_executed(
+    is_final_alone: bool,
+) -> None:
+    genesis = replace(GENESIS, parameters=replace(GENESIS.parameters, retain_heights=4))
+    cluster = ReplicaCluster(genesis)
+    disk = cluster.stop(0)
+    cluster.is_dropped = lambda _, __, message: not is_final_alone and is_finalize_vote(message)
+    cluster.run(cluster.now_ms + 2_000)
+    cluster.submit(1, encrypt(0, genesis=genesis))
+    cluster.run(cluster.now_ms + 2_000 * (not is_final_alone))
+    cluster.is_dropped = lambda source, _, message: source == 2 and isinstance(message, DecryptionShares | SyncResponse)
+    run_until(cluster, lambda: is_waiting(cluster, 1, 3))
+    cluster.run(cluster.now_ms + 20_000)  # Consensus continues, and forgets the headers of the waiting blocks.
+    assert is_waiting(cluster, 1, 3)
+    cluster.start(0, disk.recover())
+    run_to_sequence(cluster, 1, indices=(0, 1, 3))
+    assert not list_banned(cluster)
+
+
+def is_finalize_vote(message: PeerMessage) -> bool:
+    return isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
