@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from sequencer.protocol.codec import U32_MAX, U64, WireStruct, convert
+from sequencer.protocol.codec import U64, WireStruct, convert
 from sequencer.protocol.errors import DecodeError
 
 MAX_ITEM_BYTES = 65_536
@@ -30,6 +30,7 @@ MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
 MAX_STATE_BYTES = 512 << 20
 """Half of the largest snapshot, which also holds pending items and recent outcomes."""
+MAX_STAKE_UNIT = 10**15
 
 _MINUTE_MS = 60_000
 _HOUR_MS = 60 * _MINUTE_MS
@@ -118,10 +119,12 @@ class Parameters(WireStruct, frozen=True):
     """Limit on the sum of the gas limits of one Ethereum transaction or bundle. The default is that of EIP-7825."""
     epoch_ms: Annotated[int, Meta(ge=500, le=MAX_PERIOD_MS)] = _HOUR_MS
     """T_EPOCH: the first block that is at least this much later than an epoch's start closes the epoch (E3)."""
-    stake_unit: Annotated[int, Meta(ge=1, le=U32_MAX)] = 1_000_000
-    """The least stake, in fee units, that gives one unit of voting power (K1)."""
+    stake_unit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 1_000_000
+    """The least stake that gets a seat, and the stake behind each unit of power in the genesis, in fee units (K1)."""
     unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
     """How long stake can still be slashed after its validator's last epoch (K4)."""
+    jail_min_views: Annotated[int, Meta(ge=1, le=10**9)] = 32
+    """A validator is jailed only on the evidence of at least this many views that it led (K1)."""
 
     @property
     def evm_block_gas_limit(self) -> int:

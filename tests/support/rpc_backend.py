@@ -78,6 +78,7 @@ def make_genesis(validators: int = 4, name: str = "test") -> Genesis:
         ),
         fee_balances=tuple(fee_balances),
         parameters=Parameters(),
+        allowed_validators=None,
     )
 
 

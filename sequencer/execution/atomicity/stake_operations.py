@@ -18,6 +18,7 @@ from sequencer.protocol.items.accusation import Accusation, Offence
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import Address
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import (
     LegContext,
@@ -40,6 +41,7 @@ def make_stake_operations(rules: StakingRules) -> OperationTable:
 def _bond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     expect_count(arguments, 1)
     amount, system, account = parse_amount(arguments, 0), context.journal, context.signer
+    _check_allowed(rules, account)
     stake, balance = _read_unslashed(context), system.get_amount(make_fee_balance_key(account))
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
@@ -61,6 +63,7 @@ def _unbond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ..
 
 def _set_keys(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     registration = _parse_encoded(arguments, Registration)
+    _check_allowed(rules, context.signer)
     _read_unslashed(context)
     register(context.journal, context.signer, registration)
     update_candidate(context.journal, context.signer, rules.stake_unit)
@@ -72,6 +75,11 @@ def _accuse(rules: StakingRules, context: LegContext, arguments: tuple[Value, ..
         if rejection.reason is Reason.DUPLICATE:
             raise Revert("SLASHED", "an offender that still has stake", "already slashed")
         raise Revert("NOT_LIABLE", "a key that is liable for the epoch", f"a key that {rejection.detail}")
+
+
+def _check_allowed(rules: StakingRules, account: Address) -> None:
+    if rules.allowed_accounts is not None and account not in rules.allowed_accounts:
+        raise Revert("NOT_ALLOWED", "an account that the genesis allows to validate", "another; staking is not open")
 
 
 def _read_unslashed(context: LegContext) -> ledger.Stake:

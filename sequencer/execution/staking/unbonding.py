@@ -38,11 +38,15 @@ class StakingRules(NamedTuple):
     stake_unit: int
     unbonding_ms: int
     has_l1: bool
+    allowed_accounts: frozenset[Address] | None = None
+    """The accounts that may bond stake and register keys, or None if all may."""
 
 
 def get_staking_rules(genesis: Genesis) -> StakingRules:
     """Return a network's rules."""
-    return StakingRules(genesis.parameters.stake_unit, genesis.parameters.unbonding_ms, genesis.l1 is not None)
+    parameters, others = genesis.parameters, genesis.allowed_validators
+    allowed = None if others is None else frozenset((*others, *(each.account for each in genesis.committee.validators)))
+    return StakingRules(parameters.stake_unit, parameters.unbonding_ms, genesis.l1 is not None, allowed)
 
 
 class Release(NamedTuple):

@@ -44,6 +44,7 @@ MAX_GENESIS_ENTRIES = 120_000
 DEVELOPMENT_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
 MAX_GENESIS_BYTES = 24 << 20
+MAX_ALLOWED_VALIDATORS = 1_024
 MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5
@@ -242,6 +243,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
     parameters: Parameters
     l1: L1Config | None = None
     """The contract on which the network settles, if it has one."""
+    allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_VALIDATORS)] | None = ()
+    """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
 
     def validate(self) -> None:
         if self.scheme != SCHEME:
@@ -260,6 +263,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_distinct("rollups.chain_id", [rollup.chain_id for rollup in self.rollups if rollup.chain_id])
         _check_ascending("rollups", [rollup.id for rollup in self.rollups])
         _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
+        _check_ascending("allowed_validators", self.allowed_validators or ())
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
         if self.parameters.max_batch_bytes > limit:

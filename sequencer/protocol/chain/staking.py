@@ -70,7 +70,8 @@ class Registration(WireStruct, frozen=True):
 
     def find_invalid_proof(self, chain_id: Digest, account: Address, verifier: Verifier) -> str | None:
         """Return the name of the first proof of possession that is not valid for this network and account."""
-        messages = {role: compute_possession_bytes(chain_id, account, role) for role in KeyRole}
+        keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
+        messages = _map_messages(chain_id, account, keys)
         if not verifier(self.public_key, messages[KeyRole.CONSENSUS], self.consensus_proof):
             return "consensus_proof"
         if recover_address(keccak(messages[KeyRole.L1]), self.l1_proof) != self.l1_address:
@@ -92,9 +93,19 @@ class Registration(WireStruct, frozen=True):
         )
 
 
-def compute_possession_bytes(chain_id: Digest, account: Address, role: KeyRole) -> bytes:
-    """Return the 69 bytes that a proof of possession signs. A secp256k1 key signs their Keccak hash."""
-    return b"SSQK" + chain_id + account + bytes((role,))
+def compute_possession_bytes(chain_id: Digest, account: Address, role: KeyRole, key: bytes) -> bytes:
+    """Return the bytes that the proof of possession of a public key or L1 address signs.
+
+    A secp256k1 key signs their Keccak hash. Without the key among them, any such signature would be a valid proof for
+    the key that it recovers to.
+    """
+    return b"SSQK" + chain_id + account + bytes((role,)) + key
+
+
+def _map_messages(chain_id: Digest, account: Address, keys: Sequence[bytes]) -> dict[KeyRole, bytes]:
+    return {
+        role: compute_possession_bytes(chain_id, account, role, key) for role, key in zip(KeyRole, keys, strict=True)
+    }
 
 
 def make_registration(
@@ -116,13 +127,13 @@ def make_registration(
     """
     if keys.l1_key is None or keys.decryption_key is None or len(hosts) != len(HOST_ROLES):
         raise LocalError("keys: a registration needs a consensus key, an L1 key, a decryption key and three host keys")
-    messages = {role: compute_possession_bytes(chain_id, account, role) for role in KeyRole}
+    public_keys = (keys.signer.public_key, get_address(keys.l1_key), derive_public_key(keys.decryption_key))
+    host_keys = [host.public_key for host in hosts]
+    messages = _map_messages(chain_id, account, (*public_keys, *host_keys))
     fields = (
         name,
-        keys.signer.public_key,
-        get_address(keys.l1_key),
-        derive_public_key(keys.decryption_key),
-        [host.public_key for host in hosts],
+        *public_keys,
+        host_keys,
         address,
         keys.signer.sign(messages[KeyRole.CONSENSUS]),
         sign_digest(keys.l1_key, keccak(messages[KeyRole.L1])),

@@ -74,7 +74,7 @@ class DevnetConfig:
     parameters: tuple[str, ...] = ()
     """The `--param` entries, each `NAME=VALUE`."""
     has_public_keys: bool = True
-    """Whether this is a devnet, whose EVM rollups fund anvil's well-known accounts and have a larger gas budget."""
+    """Whether this is a devnet, which has open staking, anvil's well-known accounts and a larger gas budget."""
     l1: str | None = None
     """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
     freeze_delay: int | None = None
@@ -135,6 +135,7 @@ def generate_network(
         rollups=_make_rollups(config, accounts, funded, executors),
         fee_balances=make_fee_balances((*accounts, *owners), [*funded, *gateways]),
         parameters=override_parameters(parameters, config.parameters),
+        allowed_validators=None if config.has_public_keys else (),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)

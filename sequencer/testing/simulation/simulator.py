@@ -470,4 +470,5 @@ def make_genesis(
         fee_balances=tuple(sorted((*allocation.fee_balances, *balances))),
         parameters=parameters,
         l1=L1_CONFIG if options.has_l1(seed) else None,
+        allowed_validators=None,
     )

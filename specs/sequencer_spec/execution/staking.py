@@ -135,6 +135,7 @@ class Staking:
             return self.slash(Accusation(payer, decode(argument, Offence)), balances, block, bridge)
         amount = argument if isinstance(argument, int) else 0
         require(operation.name == "set_keys" or amount > 0, "BAD_ARGUMENT")
+        require(operation.name == "unbond" or self._genesis.may_validate(payer), "NOT_ALLOWED")
         require(not stake.is_slashed, "SLASHED")
         if operation.name == "bond":
             require(balances[payer] >= amount, "INSUFFICIENT")

@@ -187,6 +187,8 @@ def _list_genesis_cases() -> list[Case]:
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
         ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
         ("A rollup with 16 executors", "5", rollup(external, executors=samples.list_executors("x", 16))),
+        ("A genesis with open staking", "objects#genesis", replace(GENESIS, allowed_validators=None)),
+        ("A genesis with allowed validators", "17", replace(GENESIS, allowed_validators=(fill(1), fill(2)))),
         ("A genesis with an L1", "16", with_l1(*addresses)),
         ("A validator with its own stake account", "objects#validator", validator(account=fill(7))),
         ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
@@ -198,6 +200,7 @@ def _list_genesis_cases() -> list[Case]:
     ]
     invalid = [
         ("A genesis with descending rollups", "1", replace(GENESIS, rollups=GENESIS.rollups[::-1])),
+        ("A repeated allowed validator", "17", replace(GENESIS, allowed_validators=(fill(1), fill(1)))),
         ("A repeated rollup id", "1", rollup(2, id=1)),
         ("A repeated state key", "2", rollup(1, state=(("a", 1), ("a", 2)))),
         ("A rollup with descending executors", "3", rollup(external, executors=executors[::-1])),

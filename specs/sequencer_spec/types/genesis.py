@@ -121,6 +121,7 @@ class Genesis:
     fee_balances: Annotated[tuple[tuple[Address, U64], ...], Range(0, MAX_GENESIS_ENTRIES)]
     parameters: Parameters
     l1: L1Config | None = None
+    allowed_validators: Annotated[tuple[Address, ...], Range(0, 1_024)] | None = ()
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]
@@ -128,6 +129,7 @@ class Genesis:
         require(self.scheme == SCHEME, "the signature scheme is unknown")
         require(is_ascending(rollup.id for rollup in self.rollups), "rollups must be strictly ascending")
         require(is_ascending(account for account, _ in self.fee_balances), "fee balances must be strictly ascending")
+        require(is_ascending(self.allowed_validators or ()), "allowed validators must be strictly ascending")
         require(_are_distinct(keys), "public keys must be distinct")
         require(all(map(is_valid_public_key, keys)), "public keys must have prime order")
         require(_are_distinct([validator.name for validator in self.validators]), "validator names must be distinct")
@@ -166,6 +168,11 @@ class Genesis:
     def blocking_heights(self) -> int:
         """The number of heights for which a pending bundle may delay another item (A25)."""
         return max(self.parameters.max_blocking_heights, self.min_decide_within)
+
+    def may_validate(self, account: Address) -> bool:
+        """Return whether the account may bond stake and register keys (K1)."""
+        founders = [validator.account for validator in self.committee.validators]
+        return self.allowed_validators is None or account in (*founders, *self.allowed_validators)
 
     def get_rollup(self, rollup: RollupId) -> Rollup:
         """Return the rollup with this id, or raise `KeyError`."""

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated
 
-from sequencer_spec.encoding import U32_MAX, U64, Range, require
+from sequencer_spec.encoding import U64, Range, require
 from sequencer_spec.types.batch import MAX_BATCH_PAYLOAD_BYTES
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES
 
@@ -50,8 +50,9 @@ class Parameters:
     evm_gas_burst: Annotated[int, Range(1, 10**9)] = 2**24
     evm_max_item_gas: Annotated[int, Range(2**24, 10**9)] = 2**24
     epoch_ms: Annotated[int, Range(500, 2**48)] = 3_600_000
-    stake_unit: Annotated[int, Range(1, U32_MAX)] = 1_000_000
+    stake_unit: Annotated[int, Range(1, 10**15)] = 1_000_000
     unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000
+    jail_min_views: Annotated[int, Range(1, 10**9)] = 32
 
     def validate(self) -> None:
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")

@@ -29,9 +29,9 @@ def compute_peer_id(public_key: PublicKey) -> str:
     return "1" + digits
 
 
-def compute_possession_bytes(chain_id: Digest, account: Address, role: int) -> bytes:
-    """Return the message of a proof of possession. The roles 1 to 6 follow the order of the keys in `Registration`."""
-    return b"SSQK" + chain_id + account + role.to_bytes(1)
+def list_possession_bytes(chain_id: Digest, account: Address, keys: tuple[bytes, ...]) -> list[bytes]:
+    """Return the message of each key's proof of possession. The keys have the order of `Registration`."""
+    return [b"SSQK" + chain_id + account + role.to_bytes(1) + key for role, key in enumerate(keys, 1)]
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,8 @@ class Registration:
         require(len(set(self.hosts)) == 3, "the host keys must be distinct")
 
     def verify(self, chain_id: Digest, account: Address) -> None:
-        consensus, l1, encryption, *hosts = (compute_possession_bytes(chain_id, account, role) for role in range(1, 7))
+        keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
+        consensus, l1, encryption, *hosts = list_possession_bytes(chain_id, account, keys)
         require(verify(self.public_key, consensus, self.consensus_proof), "invalid proof of the consensus key")
         require(recover_l1_signer(keccak(l1), self.l1_proof) == self.l1_address, "invalid proof of the L1 key")
         recover_l1_signer(keccak(encryption), self.encryption_proof)  # This checks the form of the signature.

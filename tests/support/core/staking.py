@@ -74,7 +74,8 @@ def make_staking_genesis(
     genesis = make_genesis([get_account(owner) for owner in range(accounts)], fee_balance=10_000 * UNIT)
     parameters = Parameters(epoch_ms=EPOCH_MS, unbonding_ms=UNBONDING_MS, stake_unit=UNIT)
     rollups = genesis.rollups[2:]
-    return replace(genesis, validators=tuple(validators), rollups=rollups, parameters=parameters, l1=l1)
+    genesis = replace(genesis, validators=tuple(validators), rollups=rollups, parameters=parameters)
+    return replace(genesis, l1=l1, allowed_validators=None)
 
 
 def make_offence(genesis: Genesis, key: str, epoch: int, kind: int = 1) -> ConsensusOffence:

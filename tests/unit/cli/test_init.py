@@ -184,3 +184,50 @@ def test_full_node_with_seeds_does_not_dial_the_genesis_validators(genesis: Path
     assert init(genesis, tmp_path, "--seeds", f"{peer_id}@10.0.0.9:1") == 0
     (peer,) = make_network_config(read_home(tmp_path)).peers
     assert (peer.open.peer_id, peer.open.address) == (peer_id, "/ip4/10.0.0.9/tcp/1")
+
+
+def init_network(home: Path, *arguments: str) -> int:
+    validators = ",".join(f"v{index}=10.0.0.{index + 1}:21500" for index in range(4))
+    return main(["init", "--validators", validators, "--rollups", "alpha", "--home", str(home), *arguments])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "allowed"),
+    [
+        ((), ()),
+        (("--allow-validator", "0x" + "02" * 32, "--allow-validator", "0x" + "01" * 32), (b"\1" * 32, b"\2" * 32)),
+        (("--open-staking",), None),
+        (("--open-staking", "--alloc", f"0x{'01' * 32},fees={10**17}"), None),
+    ],
+)
+def test_validator_set_is_closed_unless_opened_and_default_stakes_dwarf_all_fee_balances(
+    tmp_path: Path, arguments: tuple[str, ...], allowed: tuple[bytes, ...] | None
+) -> None:
+    assert init_network(tmp_path, *arguments) == 0
+    genesis = read_home(tmp_path / "v0").genesis
+    assert genesis.allowed_validators == allowed
+    bonded = genesis.committee.total_power * genesis.parameters.stake_unit
+    assert bonded >= 10 * sum(amount for _, amount in genesis.fee_balances)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "option"),
+    [
+        (("--open-staking", "--stake", "1000000"), "--open-staking"),
+        (
+            # No single balance reaches half of the bonded stake, but their sum does.
+            ("--open-staking", f"--stake={10**17}", *(f"--alloc=0x{each * 64},fees={10**17}" for each in "12")),
+            "--open-staking",
+        ),
+        (("--open-staking", "--allow-validator", "0x" + "01" * 32), "--allow-validator"),
+        (("--allow-validator", "0x01"), "--allow-validator"),
+        (("--stake", str(2**62)), "--stake"),
+        (("--stake", "15", "--param", "stake_unit=10"), "--stake"),
+    ],
+)
+def test_cheap_or_invalid_staking_options_are_refused(
+    tmp_path: Path, arguments: tuple[str, ...], option: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert init_network(tmp_path / "net", *arguments) == 2
+    assert option in capsys.readouterr().err
+    assert not (tmp_path / "net").exists()

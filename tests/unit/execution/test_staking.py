@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -14,11 +15,12 @@ from sequencer.execution.staking import candidates, ledger, unbonding
 from sequencer.execution.staking.election import assign_powers, get_election_limits
 from sequencer.execution.staking.slashing import read_slashings
 from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.chain.staking import KeyRole, compute_possession_bytes
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.ethereum.signatures import recover_address, recover_public_key, sign_digest
 from sequencer.protocol.items.accusation import L1Offence, SignedCheckpoint, make_l1_offence
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.state.journal import Journal
@@ -82,6 +84,14 @@ def test_K1_stake_with_keys_serves_from_the_epoch_after_the_next(chain: StakingC
     assert chain.close_epochs() == FOUR | {"v4": 1}
     assert chain.engine.committees.get_committee(1).size == 4
     assert get_elected(chain, "v4").id == 5
+
+
+def test_K1_closed_set_lets_only_genesis_validators_and_listed_accounts_stake() -> None:
+    chain = StakingChain(replace(GENESIS, allowed_validators=(get_account(4),)))
+    assert chain.run(5, "bond", 9 * UNIT) == chain.set_keys(5, KeyNames.of("v5")) == "NOT_ALLOWED"
+    assert chain.set_keys(0, KeyNames.of("v0"), address="example.org:9000") == ""
+    chain.join(4)
+    assert chain.close_epochs() == FOUR | {"v4": 1}
 
 
 def test_K1_invalid_amounts_abort(chain: StakingChain) -> None:
@@ -152,6 +162,21 @@ def test_K2_registration_for_another_account_or_network_is_rejected(chain: Staki
     assert chain.run(4, "set_keys", encode(keys.register(bytes(32), 4))) == "BAD_SIGNATURE"
     assert chain.run(4, "set_keys", b"\x90") == chain.run(4, "set_keys", 1) == "MALFORMED"
     assert chain.set_keys(4, keys, "n" * 32, "h" * 260) == ""
+
+
+def test_K2_key_that_is_recovered_from_an_arbitrary_signature_is_rejected(chain: StakingChain) -> None:
+    real = KeyNames.of("new").register(GENESIS.chain_id, 4)
+    for role, key, proof in (
+        (KeyRole.L1, "l1_address", "l1_proof"),
+        (KeyRole.ENCRYPTION, "encryption_key", "encryption_proof"),
+    ):
+        digest = keccak(compute_possession_bytes(GENESIS.chain_id, get_account(4), role, getattr(real, key)))
+        signature = sign_digest(make_seed("unrelated"), bytes(31) + b"\1")
+        recovered = recover_public_key(digest, signature)
+        assert recovered is not None
+        unknown = recover_address(digest, signature) if role is KeyRole.L1 else recovered.format()
+        fields: dict[str, Any] = {key: unknown, proof: signature}
+        assert chain.run(4, "set_keys", encode(replace(real, **fields))) == "BAD_SIGNATURE"
 
 
 def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_never_returns(chain: StakingChain) -> None:

@@ -66,6 +66,7 @@ const genesis = c.struct({
   ),
   parameters,
   l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20) })),
+  allowedValidators: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
 });
 
 export type Rollup = c.Decoded<typeof rollup>;

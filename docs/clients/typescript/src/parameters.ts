@@ -43,8 +43,9 @@ export const parameters = c.refine(
     evmGasBurst: range(1, 1_000_000_000),
     evmMaxItemGas: range(2 ** 24, 1_000_000_000),
     epochMs: range(500, 2 ** 48),
-    stakeUnit: range(1, 0xffff_ffff),
+    stakeUnit: range(1, 10 ** 15),
     unbondingMs: range(1, 2 ** 48),
+    jailMinViews: range(1, 1_000_000_000),
   }),
   (p) =>
     p.maxViewTimeoutMs >= p.viewTimeoutBaseMs &&

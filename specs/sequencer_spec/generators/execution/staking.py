@@ -23,21 +23,24 @@ from sequencer_spec.types.staking import (
     L1Offence,
     Offence,
     Registration,
-    compute_possession_bytes,
+    list_possession_bytes,
 )
 
 UNIT = 1_000_000
 L1 = L1Config(31_337, b"\x07" * 20)
 
 
-def make_staking_genesis(powers: tuple[int, ...], has_l1: bool = False, **options: Any) -> Genesis:
+def make_staking_genesis(
+    powers: tuple[int, ...], has_l1: bool = False, allowed: tuple[bytes, ...] | None = None, **options: Any
+) -> Genesis:
     """Return a genesis with validators of these powers and one empty rollup."""
     genesis = make_genesis(fee_balances=dict.fromkeys((ALICE, BOB, CAROL), 10**10), **options)
     validators = tuple(
         replace(each, account={"v0": ALICE, "v1": BOB}.get(each.name), l1_address=get_address(get_seed(each.name)))
         for each in list_validators(*powers)
     )
-    return replace(genesis, validators=validators, rollups=(genesis.get_rollup(GAMMA),), l1=L1 if has_l1 else None)
+    rollups, l1 = (genesis.get_rollup(GAMMA),), L1 if has_l1 else None
+    return replace(genesis, validators=validators, rollups=rollups, l1=l1, allowed_validators=allowed)
 
 
 STAKING = Suite(make_staking_genesis, powers=(1, 1, 1, 1), epoch_ms=1_000, unbonding_ms=5_000)
@@ -54,15 +57,14 @@ def run(s: Scenario, payer: bytes, name: str, *arguments: Argument, fails: str =
 
 def register(s: Scenario, account: bytes, name: str, key: str, l1: str = "", hosts: str = "abc") -> Registration:
     """Return a registration of the keys with these names. Each letter of `hosts` names one."""
-    messages = [compute_possession_bytes(s.genesis.chain_id, account, role) for role in range(1, 7)]
     l1_key, encryption_key = get_seed(l1 or key), get_seed(f"{l1 or key} encryption")
     host_keys: Any = tuple(map(get_key, hosts))
+    keys = (get_key(key), get_address(l1_key), PrivateKey(encryption_key).public_key.to_compressed_bytes())
+    messages = list_possession_bytes(s.genesis.chain_id, account, (*keys, *host_keys))
     host_proofs: Any = tuple(map(sign, map(get_seed, hosts), messages[3:]))
     return Registration(
         name,
-        get_key(key),
-        get_address(l1_key),
-        PrivateKey(encryption_key).public_key.to_compressed_bytes(),
+        *keys,
         host_keys,
         "example.org:9000",
         sign(get_seed(key), messages[0]),
@@ -110,6 +112,15 @@ def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", 1, 1, fails="BAD_ARGUMENT")
     run(s, ALICE, "unbond", UNIT + 1, fails="INSUFFICIENT")
     run(s, ALICE, "bond", 1)
+
+
+@STAKING.case("a closed validator set admits only the listed accounts", "K1.3", powers=(1,), allowed=(BOB,))
+def _(s: Scenario) -> None:
+    run(s, CAROL, "bond", UNIT, fails="NOT_ALLOWED")
+    set_keys(s, CAROL, "carol", "c1", fails="NOT_ALLOWED")
+    run(s, ALICE, "bond", UNIT)
+    run(s, BOB, "bond", UNIT)
+    set_keys(s, BOB, "bob", "b1")
 
 
 @STAKING.case("a large newcomer serves with power 1 before the unit grows", "K1.4 K1.5 K1.6 K1.7 K2.5 K3.5")
