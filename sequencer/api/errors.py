@@ -185,7 +185,7 @@ _ABORTS = {
     "DEP": "The dependency {} did not commit.",
     "DEPOSIT_UNFUNDED": "The bundle had to wait, but its payer cannot cover the deposit; use `sequencer account pay`.",
     "RESERVE": "The executors of {} certified a burn of more than their rollup holds.",
-    "STATE_FULL": "The network's state has reached max_state_bytes. Delete entries before adding new ones.",
+    "STATE_FULL": "A rollup or the system state has reached its quota. See seq_status, and delete entries first.",
     "STATE_UNFUNDED": "The payer's fee balance does not cover the state that the bundle would add.",
     "SUSPENDED": "{} is suspended after missing a deadline.",
     "TIMEOUT": "{} gave no valid verdict by the deadline.",

@@ -459,6 +459,13 @@ class RollupStatus(Struct, frozen=True):
     """The EIP-155 chain id, if the rollup executes Ethereum transactions."""
 
 
+class StateUsage(Struct, frozen=True):
+    """The size of a namespace's state and the size at which it stops growing, in bytes (A28)."""
+
+    size: int
+    quota: int
+
+
 class GossipCounts(Struct, frozen=True):
     """Items that a node has published, received, and included in its own lane through gossip since it started."""
 
@@ -505,6 +512,8 @@ class StatusResponse(Struct, frozen=True):
     executes: str | None
     """The external rollup that an executor attests."""
     rollups: tuple[RollupStatus, ...]
+    state: dict[str, StateUsage]
+    """The usage of `system` and of each embedded rollup."""
     durability: Annotated[str, documented_as(Literal["fsync", "os"])]
     """`fsync`, or `os` if flushing is left to the operating system."""
     gossip: GossipCounts

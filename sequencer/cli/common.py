@@ -38,7 +38,7 @@ Rollups = Annotated[
     str | None,
     Option(
         metavar="LIST",
-        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N] entries "
+        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES] entries "
         "(default alpha,beta,gamma,evm-a:evm,evm-b:evm). "
         "VM is evm, transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
         "The VM anvil runs Foundry's anvil on each executor. "

@@ -131,7 +131,7 @@ def init(
     or --candidate, DIR itself is the node's home. A passphrase encrypts all generated keys. EVM rollups start without
     ether, except for the addresses in --alloc. With --l1, ether comes only from deposits, and someone must run
     `sequencer bridge relay`. Only the genesis validators can validate, unless --allow-validator or --open-staking
-    admits others.
+    admits others. An EVM rollup gets a random chain id unless --rollups gives it one.
     """
     overrides = {"storage.retain_heights": retain, "storage.retain_bytes": retain_bytes, "l1.url": l1}
     passphrase = read_passphrase(passphrase_file)
@@ -245,6 +245,7 @@ def _init_network(
     write_network(directory, network, settings, is_devnet=False, passphrase=passphrase)
     return {
         "chain_id": "0x" + network.genesis.chain_id.hex(),
+        "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in network.genesis.rollups if rollup.chain_id},
         "genesis": str(directory / GENESIS_FILE),
         "homes": [str(directory / node.name) for node in settings],
         "accounts": str(directory / ACCOUNTS_DIRECTORY),

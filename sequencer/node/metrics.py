@@ -17,7 +17,7 @@ from prometheus_client.registry import Collector
 
 from p2p.network import Network
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.rpc.node_backend import describe_rollups
+from sequencer.node.rpc.node_backend import describe_rollups, describe_state_usage
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.chain.genesis import Genesis
@@ -93,6 +93,10 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
+        usage = describe_state_usage(self.genesis, self.replica.engine)
+        sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
+        yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
+        yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
         evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
         base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)

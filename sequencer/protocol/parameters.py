@@ -29,7 +29,9 @@ MAX_INCLUSION_VIEWS = 1_000
 MAX_LANE_WINDOW = 256
 MAX_UNDECIDED_PER_ROLLUP = 65_535
 MAX_STATE_BYTES = 512 << 20
-"""Half of the largest snapshot, which also holds pending items and recent outcomes."""
+"""Limit on the sum of all state quotas. The largest snapshot is twice as large, to hold exits and pending items."""
+MAX_SYSTEM_STATE_BYTES = 128 << 20
+"""Limit on the system's quota. The exits of its accounts can add more than twice as much again (A28)."""
 MAX_STAKE_UNIT = 10**15
 
 _MINUTE_MS = 60_000
@@ -101,8 +103,8 @@ class Parameters(WireStruct, frozen=True):
     """The fee per unit of a bundle's work (A3) beyond the first."""
     fee_per_state_byte: U64 = 100
     """The fee per byte by which a bundle grows the state (A28)."""
-    max_state_bytes: Annotated[int, Meta(ge=1, le=MAX_STATE_BYTES)] = 256 << 20
-    """The size at which the state that every node holds stops growing (A28)."""
+    system_state_quota: Annotated[int, Meta(ge=1, le=MAX_SYSTEM_STATE_BYTES)] = 64 << 20
+    """The size in bytes at which the system state stops growing. Each rollup has a quota of its own (A28)."""
     max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
     """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096

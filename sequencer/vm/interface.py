@@ -13,7 +13,7 @@ Dry runs and speculative execution create their own VMs and discard them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg
@@ -82,8 +82,8 @@ class VM(Protocol):
     def get_writes_since(self, checkpoint: int) -> Writes:
         """Return the writes made since the checkpoint."""
 
-    def get_growth_since(self, checkpoint: int) -> int:
-        """Return the bytes by which the state has grown since the checkpoint, which may be negative (A28)."""
+    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
+        """Return the bytes by which `keys`, or all keys, have grown since the checkpoint. It may be negative (A28)."""
 
     def apply_writes(self, writes: Writes) -> None:
         """Replay writes from `get_writes_since`, so that speculation can reuse the result of an earlier run."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import InvariantViolation
@@ -47,8 +47,8 @@ class JournalVM:
     def get_writes_since(self, checkpoint: int) -> Writes:
         return self._journal.get_writes_since(checkpoint)
 
-    def get_growth_since(self, checkpoint: int) -> int:
-        return sum(self._journal.list_growth_since(checkpoint))
+    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
+        return sum(self._journal.list_growth_since(checkpoint, keys))
 
     def apply_writes(self, writes: Writes) -> None:
         for key, value in writes.items():

@@ -8,7 +8,7 @@ defends against a malicious one.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from functools import partial
 
 from sequencer.protocol.codec import U64_MAX, decode
@@ -153,8 +153,8 @@ class CheckedVM:
     def get_writes_since(self, checkpoint: int) -> Writes:
         return self._vm.get_writes_since(checkpoint)
 
-    def get_growth_since(self, checkpoint: int) -> int:
-        return self._vm.get_growth_since(checkpoint)
+    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
+        return self._vm.get_growth_since(checkpoint, keys)
 
     def apply_writes(self, writes: Writes) -> None:
         self._vm.apply_writes(writes)

@@ -24,7 +24,9 @@ from sequencer_spec.ethereum import (
     is_delegation,
 )
 from sequencer_spec.execution.decryption import Decryption
-from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, FeeAccounts
+from sequencer_spec.execution.fees import FeeAccounts
+from sequencer_spec.execution.quotas import SYSTEM, Quotas, measure_change
+from sequencer_spec.execution.vm import State
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, FORCED_ONLY_ADDRESS, MAX_FORCED_GAS, MAX_FORCED_ITEMS, ListedEntry
@@ -270,11 +272,6 @@ class EvmRollup:
         self.state[f"h/{self.head.number % 256}"] = self.head.hash
 
 
-def _measure(state: Iterable[tuple[str, StateValue]]) -> int:
-    """Return the size of state entries (A28)."""
-    return sum(32 + len(key) + (len(value) if isinstance(value, bytes) else 0) for key, value in state)
-
-
 class Origin(Enum):
     """How an item has reached execution."""
 
@@ -292,14 +289,12 @@ class EvmNetwork:
         self.rollups = {each.id: rollup_type(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
         self.rollups_by_chain = {each.chain_id: each for each in self.rollups.values()}
         self.system = {f"gas/{key}/{name}": 0 for key in (ENCRYPTED_BUDGET, *self.rollups) for name in ("debt", "time")}
-        self.system["state_bytes"] = sum(_measure(each.state) for each in genesis.rollups)
-        self.system["state_bytes"] += FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
+        self.quotas = Quotas(genesis)
 
     def admit_encrypted(self, items: Iterable[CheckedItem], height: Height, time_ms: int) -> Decryption:
         """Admit a block's encrypted bundles before any of its items (H6)."""
         decryption, gas = Decryption(items, self.committee), self.get_encrypted_gas(time_ms)
-        room = self.parameters.max_state_bytes - self.system["state_bytes"]
-        self.system["state_bytes"] += decryption.admit(self.accounts, height, gas, room)
+        self.quotas.sizes[SYSTEM] += decryption.admit(self.accounts, height, gas, self.quotas.get_room(SYSTEM))
         return decryption
 
     def get_encrypted_gas(self, time_ms: int) -> int:
@@ -318,12 +313,13 @@ class EvmNetwork:
 
     def deposit(self, listed: ListedEntry) -> tuple[Status, str]:
         """Credit a deposit, which must have a good destination (B5)."""
-        message, size = listed.message, self._measure()
+        message = listed.message
         if listed.entry[0] != DEPOSIT or not message.amount or any(message.to[:12]):
             raise NotImplementedError("execution/interpreter.py specifies the other entries")
+        before = dict(self.rollups[message.destination].state)
         self.rollups[message.destination].credit(message.to[12:], message.amount * 10**9)
         self.rollups[message.destination].has_deposits = True
-        self.system["state_bytes"] += self._measure() - size
+        self._record_growth(message.destination, before)
         return Status.COMMIT, ""
 
     def execute(self, item: EvmBundle, time_ms: int, origin: Origin) -> tuple[Status, str]:
@@ -331,11 +327,10 @@ class EvmNetwork:
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
         if refusal := self._check_admission(item, legs, time_ms, origin):
             return Status.INADMISSIBLE, refusal.value
-        size, before = self._measure(), {rollup: dict(rollup.state) for rollup, _ in legs}
+        before = {key: dict(self.rollups[key].state) for key in item.rollups}
         executions: list[Execution] = []
         reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, executions)
-        growth = self._measure() - size
-        is_full = growth > 0 and self.system["state_bytes"] + growth > self.parameters.max_state_bytes
+        is_full = not all(self.quotas.has_room(key, old, self._list_writes(key, old)) for key, old in before.items())
         is_full = is_full and origin is not Origin.FORCED
         if not reason and is_full:
             reason = Reason.STATE_FULL.value
@@ -344,23 +339,30 @@ class EvmNetwork:
         keeps_result = item.terms.valid_until == 0 and any(each.failure for each in executions) and not is_full
         if reason and not keeps_result:
             paid = spent
-            for rollup, state in before.items():
-                rollup.state = state
+            for key, state in before.items():
+                self.rollups[key].state = dict(state)
             for (rollup, leg), gas in zip(legs, spent, strict=True):
                 rollup.credit(leg.sender, 0, nonces=1)
                 rollup.pay(leg, gas)
         for index, (rollup, leg) in enumerate(legs):
             rollup.included.append(Receipt(leg, not reason, paid[index]))
             self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else item.rollups[index], spent[index], time_ms)
-        self.system["state_bytes"] += self._measure() - size
+        for key, state in before.items():
+            self._record_growth(key, state)
         return Status.ABORT if reason else Status.COMMIT, reason
 
     def end_block(self, time_ms: int) -> dict[RollupId, SealedBlock]:
         """Return the blocks that the rollups seal after the items of a height."""
         return {key: block for key, rollup in self.rollups.items() if (block := rollup.seal(time_ms // 1_000))}
 
-    def _measure(self) -> int:
-        return sum(_measure(rollup.state.items()) for rollup in self.rollups.values())
+    def _list_writes(self, key: RollupId, before: State) -> State:
+        """Return the keys of a rollup that differ from the state `before`, with 0 for a deleted one."""
+        after = self.rollups[key].state
+        return {name: after.get(name, 0) for name in before | after if before.get(name) != after.get(name)}
+
+    def _record_growth(self, key: RollupId, before: State) -> None:
+        """A28."""
+        self.quotas.sizes[key] += measure_change(before, self._list_writes(key, before))
 
     def _check_admission(
         self, item: EvmBundle, legs: Sequence[tuple[EvmRollup, Transaction]], time_ms: int, origin: Origin

@@ -9,7 +9,7 @@ from hashlib import sha256
 import trio
 
 from sequencer.api.encoding import Amount
-from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StatusResponse
+from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1ReaderStatus, StateUsage, StatusResponse
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.executed_state import ExecutedState
@@ -253,6 +253,7 @@ class InMemoryBackend:
             sync_state=None,
             faulty_snapshot_peers={},
             executes=None,
+            state={"system": StateUsage(208, 1 << 20)},
             rollups=describe_rollups(self.genesis, self.engine, self.engine.height),
         )
 

@@ -12,6 +12,7 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
+from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.messaging import deliveries
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import Bundle
@@ -48,7 +49,7 @@ class AdmissionChecks:
         """Return a new `PendingItem` for the bundle at `index`, or the first failed check."""
         height = self.get_validity_height(bundle)
         rejection = system_state.check_payer(self._system, bundle, height, max_fee, is_decrypted)
-        rejection = rejection or system_state.check_state_room(bundle, self._system.get_amount, self._config.parameters)
+        rejection = rejection or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
         if rejection is not None:
             return rejection
         item = self._table.make_bundle_item(bundle, self._block, index)

@@ -39,6 +39,14 @@ from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.execution.atomicity.stake_operations import apply_accusation
 from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
+from sequencer.execution.atomicity.state_quota import (
+    SYSTEM_SIZE_KEY,
+    Growth,
+    is_system_exit,
+    make_size_key,
+    record_growth,
+    sum_growth,
+)
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
@@ -58,7 +66,6 @@ from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedE
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
-from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.evaluation import Evaluation
@@ -246,20 +253,24 @@ class Coordinator:
         self, bundle: Bundle, is_forced: bool = False, is_decrypted: bool = False
     ) -> tuple[BundleOutcome, int, Evaluation] | Rejection:
         """Admit, charge and run a bundle, and return its outcome, fee and evaluation."""
-        parameters = self._get_config(is_forced).parameters
+        config = self._get_config(is_forced)
         height = self._forced_admission.get_validity_height(bundle) if is_forced else self._block.height
-        fee = fees.compute_fee(bundle, parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, height, fee, parameters, is_decrypted)
+        fee = fees.compute_fee(bundle, config.parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, height, fee, config.state_quotas, is_decrypted)
         if rejection is not None:
             return rejection
+        is_exit = bundle.is_system and is_system_exit(self._system, bundle)
         run = self.runner.run_independent(bundle, self._block)
-        outcome, growth = self._find_independent_outcome(bundle, run.evaluation), sum(run.list_growth())
-        if outcome is COMMIT and (growth or len(bundle.rollups) > 1):
-            outcome = self._account_for_commit(bundle, dict(enumerate(run.evaluation.outputs)), growth, 0, parameters)
+        outcome, growth = self._find_independent_outcome(bundle, run.evaluation), run.measure_growth()
+        total = sum_growth(growth)
+        if is_exit:
+            growth = {SYSTEM_NAMESPACE: Growth(total, exits=total)}
+        if outcome is COMMIT and (total or len(bundle.rollups) > 1):
+            outcome = self._account_for_commit(bundle, dict(enumerate(run.evaluation.outputs)), growth, 0, config)
         if outcome is not COMMIT:
             run.revert()
-        elif growth > 0:
-            state_fee = compute_state_fee(growth, parameters)
+        elif total > 0:
+            state_fee = compute_state_fee(total, config.parameters)
             system_state.burn_fee(self._system, bundle.payer, state_fee, held=0)
             fee += state_fee
         return outcome, fee, run.evaluation
@@ -293,7 +304,7 @@ class Coordinator:
         elif entry.gwei and entry.rollup in self.evm.vms and entry.evm_address is not None:
             self._system.add(reserves.make_reserve_key(entry.rollup, ETHER), entry.gwei)
             growth = self.evm.vms[entry.rollup].deposit(entry.evm_address, entry.gwei * WEI_PER_GWEI)
-            self._system.add(system_state.STATE_BYTES_KEY, growth)
+            self._system.add(make_size_key(entry.rollup), growth)
         else:
             inbox.return_deposit(self._system, entry)
             outcome = inbox.BAD_DESTINATION
@@ -327,9 +338,9 @@ class Coordinator:
 
     def _dry_run_encrypted(self, bundle: Bundle) -> DryRunResult:
         """Check only the admission, because no node can read the plaintext yet (H6)."""
-        checkpoint, parameters = self._system.checkpoint(), self._config.parameters
-        fee = fees.compute_fee(bundle, parameters)
-        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee, parameters)
+        checkpoint, quotas = self._system.checkpoint(), self._config.state_quotas
+        fee = fees.compute_fee(bundle, self._config.parameters)
+        rejection = system_state.admit_and_charge(self._system, bundle, self._block.height, fee, quotas)
         self._system.revert(checkpoint)
         if rejection is not None:
             return DryRunResult(rejection, Status.INADMISSIBLE, rejection.reason.value, 0, ())
@@ -374,28 +385,32 @@ class Coordinator:
         if outcome is not COMMIT:
             return outcome
         owed = self._compute_fee(item, bundle, COMMIT) - item.held_fee
-        return self._account_for_commit(
-            bundle, item.outputs, item.growth, owed, self._get_config(item.is_forced).parameters
-        )
+        return self._account_for_commit(bundle, item.outputs, item.growth, owed, self._get_config(item.is_forced))
 
     def _account_for_commit(
-        self, bundle: Bundle, outputs: Mapping[int, Outputs | None], growth: int, owed: int, parameters: Parameters
+        self,
+        bundle: Bundle,
+        outputs: Mapping[int, Outputs | None],
+        growth: Mapping[RollupId, Growth],
+        owed: int,
+        config: ExecutionConfig,
     ) -> BundleOutcome:
         """Update the state size and the reserves for a bundle that all its rollups accept, or abort it (A24, A28)."""
-        if abort := check_growth(self._system, bundle, growth, owed, parameters):
+        if abort := check_growth(self._system, bundle, growth, owed, config):
             return abort
         overdrawn = reserves.apply_burns_and_mints(self._system, bundle, outputs)
         if overdrawn is not None:
             return BundleOutcome(Status.ABORT, f"RESERVE:{self._config.names[overdrawn]}", pays_full_fee=True)
-        if growth:
-            self._system.add(system_state.STATE_BYTES_KEY, growth)
+        record_growth(self._system, growth)
         return COMMIT
 
     def _decide_delivery(self, item: PendingItem, message: CrossRollupMessage) -> None:
-        growth = self.runner.deliver(message)
-        embedded = sum(size for rollup, size in growth.items() if not self._config.is_external[rollup])
-        delivered_id = measure_entry(deliveries.make_delivered_key(message.id), item.context.height)
-        self._system.add(system_state.STATE_BYTES_KEY, embedded + (0 if message.is_deposit else delivered_id))
+        for rollup, growth in self.runner.deliver(message).items():
+            if not self._config.is_external[rollup]:
+                self._system.add(make_size_key(rollup), growth)
+        if not message.is_deposit:
+            delivered_id = measure_entry(deliveries.make_delivered_key(message.id), item.context.height)
+            self._system.add(SYSTEM_SIZE_KEY, delivered_id)
         reserves.record_arrival(self._system, message)
         self._record_decision(item, COMMIT, 0, ())
 
@@ -412,7 +427,7 @@ class Coordinator:
             auditor.on_decided(item.id)
         fee = self._compute_fee(item, bundle, outcome)
         if outcome.status is Status.COMMIT:
-            fee += compute_state_fee(item.growth, self._get_config(item.is_forced).parameters)
+            fee += compute_state_fee(sum_growth(item.growth), self._get_config(item.is_forced).parameters)
         if item.is_forced:
             self._system.set(inbox.make_forced_key(item.id), None)
         system_state.burn_fee(self._system, bundle.payer, fee, item.held_fee)

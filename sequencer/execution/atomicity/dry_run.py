@@ -17,6 +17,7 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig, find_outcome
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
+from sequencer.execution.atomicity.state_quota import sum_growth
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items import fees
@@ -91,7 +92,7 @@ def dry_run_bundle(
     if outcome.status is Status.COMMIT:
         checkpoint = system.checkpoint()
         system_state.consume_sequence(system, bundle)  # A new channel takes up room as well.
-        abort = check_growth(system, bundle, item.growth, fee, parameters)
+        abort = check_growth(system, bundle, item.growth, fee, config)
         system.revert(checkpoint)
-        outcome, fee = (abort, fee) if abort else (outcome, fee + compute_state_fee(item.growth, parameters))
+        outcome, fee = abort or outcome, fee + (0 if abort else compute_state_fee(sum_growth(item.growth), parameters))
     return DryRunResult(None, outcome.status, outcome.reason, fee, item.get_failures(), unevaluated)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
-from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
@@ -131,8 +131,7 @@ class EvmRunner:
                 self.vms[rollup].charge(transaction, spent[index])
                 self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
             charged, growth = spent, _measure_growth(checkpoints)
-        if growth:
-            self.system.add(STATE_BYTES_KEY, growth)
+        record_growth(self.system, growth)
         for rollup, gas in zip(bundle.rollups, spent, strict=True):
             budget = ENCRYPTED_BUDGET if is_decrypted else rollup
             gas_budget.spend_gas(self.system, budget, gas, self.block.time_ms, self.config.parameters)
@@ -171,13 +170,13 @@ class EvmRunner:
             )
         return None
 
-    def _find_outcome(self, failure: LegFailure | None, growth: int) -> BundleOutcome:
+    def _find_outcome(self, failure: LegFailure | None, growth: Mapping[RollupId, Growth]) -> BundleOutcome:
         no_reason = None if failure is None else f"{self.config.names[failure.rollup]}:{failure.reason}"
         outcome = apply_commit_rule(no_reason, None, is_waiting=False) or COMMIT
         return STATE_FULL if outcome is COMMIT and not self._has_room(growth) else outcome
 
-    def _has_room(self, growth: int) -> bool:
-        return growth <= 0 or self.system.get_amount(STATE_BYTES_KEY) + growth <= self.config.parameters.max_state_bytes
+    def _has_room(self, growth: Mapping[RollupId, Growth]) -> bool:
+        return find_full_namespace(self.system, growth, self.config.state_quotas) is None
 
     def _check_conditions(self, bundle: EvmBundle) -> LegFailure | None:
         for index, condition in enumerate(bundle.terms.conditions):
@@ -223,8 +222,8 @@ def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction])
     return LegFailure(verdict.rollup, code, path, "success", actual)
 
 
-def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> int:
-    return sum(vm.get_growth_since(checkpoint) for vm, checkpoint in checkpoints.items())
+def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> dict[RollupId, Growth]:
+    return {vm.rollup.id: measure_growth(vm, checkpoint) for vm, checkpoint in checkpoints.items()}
 
 
 def _make_receipt(

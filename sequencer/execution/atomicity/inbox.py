@@ -13,7 +13,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
-from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY
 from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
@@ -70,7 +70,7 @@ def return_deposit(system: Journal, deposit: Deposit) -> None:
     """Let the sender of a deposit with a bad destination withdraw it (B5)."""
     checkpoint = system.checkpoint()
     system.add(make_withdrawn_key(deposit.sender), deposit.gwei)
-    system.add(STATE_BYTES_KEY, sum(system.list_growth_since(checkpoint)))
+    system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)))
 
 
 def make_forced_key(bundle_id: Digest) -> str:
@@ -84,6 +84,7 @@ def make_forced_config(config: ExecutionConfig) -> ExecutionConfig:
     The limits on a segment bound their cost instead.
     """
     fees = {name: 0 for name in Parameters.__struct_fields__ if name.startswith("fee_")}
-    limits = ("max_state_bytes", "max_joint_bundles_per_rollup", "max_pending_items_per_rollup")
+    limits = ("max_joint_bundles_per_rollup", "max_pending_items_per_rollup")
     parameters = structs.replace(config.parameters, **fees, **dict.fromkeys(limits, U64_MAX))
-    return replace(config, parameters=parameters, is_forced=True)
+    quotas = dict.fromkeys(config.state_quotas, U64_MAX)
+    return replace(config, parameters=parameters, state_quotas=quotas, is_forced=True)

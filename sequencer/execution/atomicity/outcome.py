@@ -39,6 +39,8 @@ class ExecutionConfig:
     blocking_heights: int
     """The number of heights for which a pending bundle may delay another item (A25)."""
     staking: StakingRules
+    state_quotas: Mapping[RollupId, int]
+    """The size in bytes at which the system state and each embedded rollup stop growing (A28)."""
     evm_rollups: Collection[RollupId] = ()
     """The embedded EVM rollups."""
     plugin_rollups: Collection[RollupId] = ()

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
+from sequencer.execution.atomicity.state_quota import Growth
 from sequencer.execution.messaging.deliveries import NO_SENDS, count_sends, make_credit_key
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
@@ -80,7 +81,7 @@ class Participant:
         """The height at which the final assumption became known, which starts the grace period (A13)."""
         self.verdict: Verdict | None = None
         self.reason = ""
-        self.growth = 0
+        self.growth = Growth()
         """The bytes that the latest local run added to the rollup's state (A28)."""
         self.failure: LegFailure | None = None
         """The details of a NO verdict, if this node executes the rollup."""
@@ -224,9 +225,9 @@ class PendingItem:
         return self.can_time_out or self.is_contended
 
     @property
-    def growth(self) -> int:
+    def growth(self) -> dict[RollupId, Growth]:
         """The bytes that a commit adds to the embedded rollups, once all their verdicts are YES (A28)."""
-        return sum(each.growth for each in self.participants.values() if not each.is_external)
+        return {rollup: each.growth for rollup, each in self.participants.items() if not each.is_external}
 
     def get_failed_dep(self) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any."""

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
+from sequencer.execution.atomicity.state_quota import Growth, measure_growth
 from sequencer.execution.messaging.deliveries import apply_delivery
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import InvariantViolation
@@ -34,9 +35,10 @@ class TentativeRun(Struct, frozen=True):
     vms: Mapping[RollupId, VM]
     checkpoints: list[int]
 
-    def list_growth(self) -> list[int]:
+    def measure_growth(self) -> dict[RollupId, Growth]:
         """Return the bytes that the run added to the state of each rollup in `vms` (A28)."""
-        return [vm.get_growth_since(start) for vm, start in zip(self.vms.values(), self.checkpoints, strict=True)]
+        starts = zip(self.vms.items(), self.checkpoints, strict=True)
+        return {rollup: measure_growth(vm, start) for (rollup, vm), start in starts}
 
     def revert(self) -> None:
         """Undo the run on every rollup."""
@@ -103,7 +105,7 @@ class BundleRunner:
 
     def _run(self, item: PendingItem, bundle: Bundle, participants: Iterable[Participant]) -> TentativeRun:
         run = self._run_rollups(bundle, [each.rollup for each in participants], item.context, item.outputs)
-        for rollup, growth in zip(run.vms, run.list_growth(), strict=True):
+        for rollup, growth in run.measure_growth().items():
             item.participants[rollup].growth = growth
         return run
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from sequencer.execution.atomicity.system_state import BURNED_KEY, STATE_BYTES_KEY
+from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY
+from sequencer.execution.atomicity.system_state import BURNED_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.registry import register
@@ -116,7 +117,7 @@ def apply_accusation(
     checkpoint = system.checkpoint()
     if rejection := _slash_and_reward(system, accusation, block, rules):
         return rejection
-    system.add(STATE_BYTES_KEY, sum(growth for growth in system.list_growth_since(checkpoint) if growth > 0))
+    system.add(SYSTEM_SIZE_KEY, sum(growth for growth in system.list_growth_since(checkpoint) if growth > 0))
     return None
 
 
@@ -125,4 +126,4 @@ def pay_out_unbonded(system: Journal, time_ms: int, rules: StakingRules) -> None
     for account, amount, freed_bytes in release_stakes(system, time_ms, rules):
         checkpoint = system.checkpoint()
         system.add(make_fee_balance_key(account), amount)
-        system.add(STATE_BYTES_KEY, sum(system.list_growth_since(checkpoint)) - freed_bytes)
+        system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)) - freed_bytes)

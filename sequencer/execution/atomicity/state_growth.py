@@ -1,17 +1,16 @@
-"""The price of state growth, and the limit that keeps the state small enough for state sync (A28).
-
-The system key `state_bytes` counts the entries that clients can add to the state that every node holds: those of the
-embedded rollups, and the system's fee balances, sequence numbers and delivered message ids.
-"""
+"""The price of state growth, and the aborts of bundles whose growth has no room or is not paid for (A28)."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
-from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, sum_growth
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.plugin import compute_max_growth
 
@@ -35,15 +34,13 @@ def compute_state_deposit(bundle: Bundle, config: ExecutionConfig) -> int:
 
 
 def check_growth(
-    system: Journal, bundle: Bundle, growth: int, owed: int, parameters: Parameters
+    system: Journal, bundle: Bundle, growth: Mapping[RollupId, Growth], owed: int, config: ExecutionConfig
 ) -> BundleOutcome | None:
-    """Return an abort if the state has no room for `growth` bytes or the payer cannot afford them.
+    """Return an abort if a namespace has no room for its growth or the payer cannot afford the total.
 
     `owed` is what the bundle's other fees will still take from the fee balance. It is negative if a refund is due.
     """
-    if growth <= 0:
-        return None
-    if system.get_amount(STATE_BYTES_KEY) + growth > parameters.max_state_bytes:
+    if find_full_namespace(system, growth, config.state_quotas) is not None:
         return STATE_FULL
-    balance = system.get_amount(make_fee_balance_key(bundle.payer))
-    return STATE_UNFUNDED if balance - owed < compute_state_fee(growth, parameters) else None
+    fee = compute_state_fee(sum_growth(growth), config.parameters)
+    return STATE_UNFUNDED if fee and system.get_amount(make_fee_balance_key(bundle.payer)) - owed < fee else None

@@ -6,7 +6,7 @@ These values are in the system state, namespace 0, which is committed and provab
     deposit/<hex payer>              the payer's fee balance
     held                             the total withheld for pending bundles
     burned                           the total of all fees paid
-    state_bytes                      the size of the state that clients can grow (A28)
+    state_bytes/<namespace>          the size of the state that clients can grow (A28)
     suspended/<rollup>               the height at which a timeout suspended an external rollup
     certified/<rollup>               the height of an external rollup's latest certified roots
 
@@ -15,37 +15,25 @@ Its sequence number is a nonce from one of the payer's 16 counters, called chann
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
+from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY, Quotas, check_prepaid_room, make_size_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
-from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
+from sequencer.protocol.items.fees import CHANNEL_BYTES
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Address, Height, RollupId, StateValue
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 
 BURNED_KEY = "burned"
 HELD_KEY = "held"
-STATE_BYTES_KEY = "state_bytes"
 
 
 def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the initial fee balances and state size."""
+    """Return the initial fee balances and state sizes."""
     balances = [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
-    embedded = [entry for rollup in genesis.rollups if not rollup.executors for entry in rollup.state]
-    size = sum(measure_entry(key, value) for key, value in (*balances, *embedded))
-    return [*balances, (STATE_BYTES_KEY, size)] if size else []
-
-
-def check_state_room(bundle: Bundle, read_amount: Callable[[str], int], parameters: Parameters) -> Rejection | None:
-    """Return a rejection if the bundle opens a channel or sends a message although the state is full (A28)."""
-    prepaid = compute_prepaid_bytes(bundle)
-    if prepaid and read_amount(STATE_BYTES_KEY) + prepaid > parameters.max_state_bytes:
-        detail = "the state has reached max_state_bytes; use an existing channel and burn and mint instead of send"
-        return Rejection(Reason.STATE_FULL, "item.body", detail)
-    return None
+    states = {SYSTEM_NAMESPACE: tuple(balances)} | {each.id: each.state for each in genesis.rollups}
+    sizes = {each: sum(measure_entry(key, value) for key, value in states[each]) for each in genesis.state_quotas}
+    return [*balances, *((make_size_key(namespace), size) for namespace, size in sizes.items() if size)]
 
 
 def check_admission(
@@ -72,7 +60,7 @@ def check_admission(
 
 
 def admit_and_charge(
-    system: Journal, bundle: Bundle, height: Height, fee: int, parameters: Parameters, is_decrypted: bool = False
+    system: Journal, bundle: Bundle, height: Height, fee: int, quotas: Quotas, is_decrypted: bool = False
 ) -> Rejection | None:
     """Check the payer and the state's size, consume the sequence number and burn the fee, or change nothing.
 
@@ -81,7 +69,7 @@ def admit_and_charge(
     balance_key = make_fee_balance_key(bundle.payer)
     balance = system.get_amount(balance_key)
     rejection = check_admission(bundle, height, _get_expected_sequence(system, bundle, is_decrypted), balance, fee)
-    rejection = rejection or check_state_room(bundle, system.get_amount, parameters)
+    rejection = rejection or check_prepaid_room(bundle, system.get_amount, quotas)
     if rejection is None:
         if not is_decrypted:
             consume_sequence(system, bundle)
@@ -107,7 +95,7 @@ def consume_sequence(system: Journal, bundle: Bundle) -> None:
     """Advance the payer's sequence number. This happens at admission, so an aborted bundle cannot be replayed."""
     system.set(make_sequence_key(bundle.payer, bundle.channel), bundle.sequence + 1)
     if bundle.sequence == 0:
-        system.add(STATE_BYTES_KEY, CHANNEL_BYTES)
+        system.add(SYSTEM_SIZE_KEY, CHANNEL_BYTES)
 
 
 def hold_fee(system: Journal, payer: Address, amount: int) -> None:

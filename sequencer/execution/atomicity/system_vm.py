@@ -6,6 +6,8 @@ first and then decides it at its position, like any other bundle that has nothin
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from sequencer.execution.atomicity.stake_operations import make_stake_operations
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.assets import make_fee_balance_key
@@ -49,6 +51,6 @@ class SystemVM(BuiltinVM):
         super().__init__({PAY: pay, SET_EXIT: set_exit, **make_stake_operations(staking)}, (), system.base)
         self._journal = system
 
-    def get_growth_since(self, checkpoint: int) -> int:
+    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
         """Ignore an emptied fee balance, because a refund can restore it without being charged (A28)."""
-        return sum(growth for growth in self._journal.list_growth_since(checkpoint) if growth > 0)
+        return sum(growth for growth in self._journal.list_growth_since(checkpoint, keys) if growth > 0)

@@ -163,6 +163,7 @@ class BlockDecryption:
     def _admit(self, bundles: Sequence[Bundle], system: Journal) -> Generator[int, None, None]:
         """Consume sequence numbers and fees. Set gas aside, so that no revealed plaintext lacks it (H6)."""
         parameters, room = self._genesis.parameters, get_block_capacity(self._allocation)
+        quotas = self._genesis.state_quotas
         available_gas = gas_budget.get_available_gas(
             system.get_amount, ENCRYPTED_BUDGET, self._header.time_ms, parameters
         )
@@ -173,7 +174,7 @@ class BlockDecryption:
                 rejection = Rejection(Reason.DECRYPTION_FULL, "item")
             elif rejection is None and gas and available_gas <= 0:
                 rejection = Rejection(Reason.GAS_FULL, "item")
-            rejection = rejection or system_state.admit_and_charge(system, bundle, self._header.height, fee, parameters)
+            rejection = rejection or system_state.admit_and_charge(system, bundle, self._header.height, fee, quotas)
             self._admissions.append(rejection or _Admitted(bundle, fee))
             if rejection is None:
                 room, available_gas = room - 1, available_gas - gas

@@ -83,6 +83,7 @@ def make_execution_config(
         genesis.item_rules.min_decide_within,
         genesis.blocking_heights,
         get_staking_rules(genesis),
+        genesis.state_quotas,
         tuple(genesis.item_rules.evm_rollups.values()),
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
         frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),

@@ -15,6 +15,7 @@ from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedH
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.execution.atomicity.state_quota import check_prepaid_room, make_size_key
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
@@ -179,6 +180,10 @@ class ExecutedState:
         """Return the amount that the payer has available for fees."""
         return self._get_system_amount(make_fee_balance_key(payer))
 
+    def get_state_bytes(self, namespace: RollupId) -> int:
+        """Return the size that counts towards the quota of the system state or of an embedded rollup (A28)."""
+        return self._get_system_amount(make_size_key(namespace))
+
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
     ) -> Rejection | None:
@@ -190,7 +195,7 @@ class ExecutedState:
         rejection = system_state.check_admission(
             bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        return rejection or system_state.check_state_room(bundle, self._get_system_amount, self._config.parameters)
+        return rejection or check_prepaid_room(bundle, self._get_system_amount, self._config.state_quotas)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""

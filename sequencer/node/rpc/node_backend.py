@@ -22,6 +22,7 @@ from sequencer.api.results import (
     DevAccount,
     GossipCounts,
     RollupStatus,
+    StateUsage,
     StatusResponse,
 )
 from sequencer.execution.atomicity.dry_run import dry_run_item
@@ -44,7 +45,7 @@ from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
 
 if TYPE_CHECKING:
     from sequencer.api.results import L1ReaderStatus
@@ -60,7 +61,7 @@ if TYPE_CHECKING:
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.committee import Committee, Validator
     from sequencer.protocol.items.cross_rollup import MessageDelivery
-    from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
+    from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height, RollupId
     from sequencer.protocol.results.claims import EpochClaims
     from sequencer.protocol.results.executed import ExecutedBlock
     from sequencer.replica.replica import Replica
@@ -180,6 +181,7 @@ class NodeBackend:
             faulty_snapshot_peers={name(peer): reason for peer, reason in statistics.faulty_snapshot_peers.items()},
             executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
             rollups=describe_rollups(self._genesis, self._replica.engine, height),
+            state=describe_state_usage(self._genesis, self._replica.engine),
         )
 
     @property
@@ -347,6 +349,15 @@ def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: H
         )
         for rollup in genesis.rollups
     )
+
+
+def describe_state_usage(genesis: Genesis, engine: ExecutionEngine) -> dict[str, StateUsage]:
+    """Return the size and quota of the system state and of each embedded rollup, by name."""
+    names = {rollup.id: rollup.name for rollup in genesis.rollups}
+    return {
+        names.get(namespace, SYSTEM_NAME): StateUsage(engine.get_state_bytes(namespace), quota)
+        for namespace, quota in genesis.state_quotas.items()
+    }
 
 
 def build_stored_receipt(reader: BlockReader, bundle_id: Digest, max_height: Height = U64_MAX) -> bytes | None:

@@ -23,10 +23,12 @@ from sequencer.protocol.parameters import (
     MAX_COMMITTEE_SIZE,
     MAX_DECIDE_WITHIN,
     MAX_LANES_MEMORY_BYTES,
+    MAX_STATE_BYTES,
     Parameters,
 )
 from sequencer.protocol.primitives import (
     SYSTEM_NAME,
+    SYSTEM_NAMESPACE,
     Address,
     Digest,
     Epoch,
@@ -163,6 +165,8 @@ class Rollup(WireStruct, frozen=True):
     """None if the VM is built in."""
     recovery_address: OptionalL1Address = b""
     """The L1 address that can claim the rollup's ether that no account with an exit address holds."""
+    state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_BYTES)] = 32 << 20
+    """The size in bytes at which the rollup's state stops growing (A28). It has no effect on an external rollup."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -264,6 +268,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_ascending("rollups", [rollup.id for rollup in self.rollups])
         _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
         _check_ascending("allowed_validators", self.allowed_validators or ())
+        if (total := sum(self.state_quotas.values())) > MAX_STATE_BYTES:
+            detail = f"must add up to at most {MAX_STATE_BYTES} with system_state_quota, not {total}; lower a quota"
+            raise DecodeError("rollups.state_quota", detail)
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         limit = MAX_LANES_MEMORY_BYTES // len(self.validators) - BATCH_OVERHEAD_BYTES
         if self.parameters.max_batch_bytes > limit:
@@ -317,6 +324,12 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.l1,
             self.parameters.evm_max_item_gas,
         )
+
+    @property
+    def state_quotas(self) -> dict[RollupId, int]:
+        """The quota in bytes of the system state and of each embedded rollup (A28)."""
+        quotas = {rollup.id: rollup.state_quota for rollup in self.rollups if rollup.kind is RollupKind.EMBEDDED}
+        return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **quotas}
 
     @property
     def blocking_heights(self) -> int:

@@ -6,6 +6,8 @@ them unless the bundle commits. Reverting takes time proportional to the number 
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import StateValue
 from sequencer.protocol.state.state_tree import StateTree, Writes
@@ -90,9 +92,9 @@ class Journal:
         """Return the current value of every key written since the checkpoint."""
         return {key: self._writes[key] for key, _, _ in self._undo[checkpoint:]}
 
-    def list_growth_since(self, checkpoint: int) -> list[int]:
-        """Return the change in size, in bytes, that each write since the checkpoint made."""
-        return [growth for _, _, growth in self._undo[checkpoint:]]
+    def list_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> list[int]:
+        """Return the change in size, in bytes, that each write since the checkpoint made to `keys`, or to any key."""
+        return [growth for key, _, growth in self._undo[checkpoint:] if keys is None or key in keys]
 
     def flush(self) -> Writes:
         """Replace `base` with a tree that includes the buffered writes, and return those writes."""

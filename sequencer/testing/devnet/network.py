@@ -8,8 +8,9 @@ from __future__ import annotations
 import hashlib
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import count
 from typing import Any
 
 from sequencer.api.results import DevAccount
@@ -42,7 +43,7 @@ from sequencer.testing.devnet.genesis.executors import (
     make_default_executors,
 )
 from sequencer.testing.devnet.genesis.overrides import override_parameters, read_state_files
-from sequencer.testing.devnet.genesis.rollups import parse_rollups
+from sequencer.testing.devnet.genesis.rollups import RANDOM_CHAIN_IDS, divide_state_quota, parse_rollups
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import load_vm
 from sequencer.vm.registry import BUILTIN_VMS
@@ -74,7 +75,7 @@ class DevnetConfig:
     parameters: tuple[str, ...] = ()
     """The `--param` entries, each `NAME=VALUE`."""
     has_public_keys: bool = True
-    """Whether this is a devnet, which has open staking, anvil's well-known accounts and a larger gas budget."""
+    """Whether this is a devnet, which has open staking, well-known accounts and chain ids, and a larger gas budget."""
     l1: str | None = None
     """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
     freeze_delay: int | None = None
@@ -127,15 +128,16 @@ def generate_network(
         parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
+    parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
         name=config.name,
         time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
         validators=tuple(map(_make_validator, names, keys, owners)),
-        rollups=_make_rollups(config, accounts, funded, executors),
+        rollups=_make_rollups(config, root, parameters, accounts, funded, executors),
         fee_balances=make_fee_balances((*accounts, *owners), [*funded, *gateways]),
-        parameters=override_parameters(parameters, config.parameters),
         allowed_validators=None if config.has_public_keys else (),
+        parameters=parameters,
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
@@ -177,15 +179,27 @@ def _make_validator(name: str, keys: NodeKeys, account: DevAccount) -> GenesisVa
     )
 
 
+def _draw_chain_ids(root: bytes) -> Iterator[int]:
+    """Yield chain ids that no other network has, so that Ethereum transactions cannot be replayed between them."""
+    for index in count():
+        yield RANDOM_CHAIN_IDS[int.from_bytes(derive_secret(root, f"chain id {index}")) % len(RANDOM_CHAIN_IDS)]
+
+
 def _make_rollups(
-    network: DevnetConfig, accounts: Sequence[DevAccount], funded: Sequence[Address], executors: Sequence[ExecutorSpec]
+    network: DevnetConfig,
+    root: bytes,
+    parameters: Parameters,
+    accounts: Sequence[DevAccount],
+    funded: Sequence[Address],
+    executors: Sequence[ExecutorSpec],
 ) -> tuple[Rollup, ...]:
-    configs = parse_rollups(network.rollups)
+    configs = parse_rollups(network.rollups, None if network.has_public_keys else _draw_chain_ids(root))
+    quotas = divide_state_quota(configs, parameters.system_state_quota)
     overrides = read_state_files(network.state_files, [config.name for config in configs])
     if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
         raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
     rollups = []
-    for number, config in enumerate(configs, 1):
+    for number, (config, quota) in enumerate(zip(configs, quotas, strict=True), 1):
         members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == config.name)
         if len(members) != config.executors:
             raise LocalError(
@@ -196,7 +210,9 @@ def _make_rollups(
         entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether)) | overrides[config.name]
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
-        rollups.append(Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin))
+        rollups.append(
+            Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin, b"", quota)
+        )
     return tuple(rollups)
 
 

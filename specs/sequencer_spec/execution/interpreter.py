@@ -28,6 +28,7 @@ from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_
 from sequencer_spec.execution.entry import LogEntry, find_parents
 from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
+    CHANNEL_BYTES,
     FEE_BALANCE_BYTES,
     FeeAccounts,
     count_excess_bytes,
@@ -39,9 +40,10 @@ from sequencer_spec.execution.fees import (
 from sequencer_spec.execution.inbox import Inbox
 from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, get_outputs, run_legs
 from sequencer_spec.execution.messages import MessageTracker
+from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM, Quotas, measure_change
 from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
-from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking
+from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking, list_keys
 from sequencer_spec.execution.vm import BALANCE_VMS, BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_plaintext
@@ -111,8 +113,7 @@ class Interpreter:
         """The exit addresses and the root of the latest ether tree, by system key (S5, S7)."""
         self.claims_root: Digest = ZERO_DIGEST
         """That of the latest block, which is zero unless the block closes its epoch."""
-        self.state_bytes = FEE_BALANCE_BYTES * sum(amount > 0 for _, amount in genesis.fee_balances)
-        self.state_bytes += sum(measure(dict(rollup.state)) for rollup in genesis.rollups if not rollup.executors)
+        self.quotas = Quotas(genesis)
         self.height: Height = 0
         self.decisions: list[Decision] = []
         """The decisions of the latest block, in the order in which they were made."""
@@ -158,7 +159,7 @@ class Interpreter:
     @property
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
-        state: State = {"state_bytes": self.state_bytes, **self.reserves.entries, **self.bridge}
+        state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
         state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
         state |= self.inbox.entries
         state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
@@ -201,8 +202,8 @@ class Interpreter:
     def admit_encrypted(self, items: Sequence[tuple[bytes, CheckedItem]]) -> Decryption:
         """Admit the encrypted bundles of the block that has begun (H6)."""
         decryption = Decryption((checked for _, checked in items), self.epochs.committees[self.epochs.current])
-        room = self.parameters.max_state_bytes - self.state_bytes
-        self.state_bytes += decryption.admit(self.accounts, self.height, self.get_encrypted_gas(), room)
+        room = self.quotas.get_room(SYSTEM)
+        self.quotas.sizes[SYSTEM] += decryption.admit(self.accounts, self.height, self.get_encrypted_gas(), room)
         return decryption
 
     def get_encrypted_gas(self) -> int:
@@ -265,8 +266,8 @@ class Interpreter:
         """Return unbonded stake to the fee balances (K4)."""
         funded = sum(map(bool, self.fee_balances.values()))
         released = self.staking.release(self.fee_balances, self._block, self.system_state)
-        self.state_bytes += FEE_BALANCE_BYTES * (sum(map(bool, self.fee_balances.values())) - funded)
-        self.state_bytes -= QUEUE_ENTRY_BYTES * released
+        self.quotas.sizes[SYSTEM] += FEE_BALANCE_BYTES * (sum(map(bool, self.fee_balances.values())) - funded)
+        self.quotas.sizes[SYSTEM] -= QUEUE_ENTRY_BYTES * released
 
     def _commit_to_claims(self) -> Digest:
         """Return the claims root of the closing block, which is never zero."""
@@ -315,7 +316,7 @@ class Interpreter:
             self._link(entry)
             self._append(entry)
         else:
-            self.state_bytes += self.inbox.record(listed)
+            self.quotas.sizes[SYSTEM] += self.inbox.record(listed)
             self._decide(entry, *((Status.ABORT, "BAD_DESTINATION") if is_deposit else (Status.COMMIT, "")))
         return self._get_result(entry, "")
 
@@ -324,20 +325,21 @@ class Interpreter:
         entry.held_fee = 0 if entry.is_forced else self.accounts.compute_max_fee(bundle)
         height = U64_MAX if entry.is_forced and bundle.valid_from == U64_MAX else entry.block.height
         rejection = self.accounts.check_admission(bundle, height, entry.held_fee, entry.is_decrypted)
-        return rejection or self._check_room(entry, count_prepaid_bytes(bundle))
+        return rejection or self._check_prepaid_room(entry, bundle)
 
     def _apply_system_item(self, block: BlockPosition, index: int, bundle: Bundle, is_forced: bool) -> ItemResult:
         """Withhold the fee, run the operation on the fee balances and decide at once (A27)."""
         entry = LogEntry(bundle.id, index, block, {}, bundle, is_forced=is_forced)
         if rejection := self._check_payer(entry, bundle):
             return self._get_result(entry, rejection)
-        self.state_bytes += self.accounts.admit(bundle, entry.held_fee)
+        self.quotas.sizes[SYSTEM] += self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
         reason, staking, balances, burned, exits = self._run_system_operation(block, bundle)
         growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
         growth += measure(self.bridge | exits) - measure(self.bridge)
         state_fee = 0 if is_forced else self.parameters.fee_per_state_byte * growth
-        reason = f"NO:system:{reason}" if reason else self._check_room(entry, growth)
+        has_room = is_forced or self._is_system_exit(bundle) or growth <= self.quotas.get_room(SYSTEM)
+        reason = f"NO:system:{reason}" if reason else "" if has_room else "STATE_FULL"
         if not reason and balances[bundle.payer] < state_fee:
             reason = "STATE_UNFUNDED"
         if not reason:
@@ -377,7 +379,7 @@ class Interpreter:
     def _commit_system_change(self, staking: Staking, balances: dict[Address, int], burned: int, growth: int) -> None:
         self.staking, self.accounts.fee_balances = staking, balances
         self.accounts.burned += burned
-        self.state_bytes += growth
+        self.quotas.sizes[SYSTEM] += growth
 
     def _apply_accusation(self, accusation: Accusation) -> str:
         """Slash without a fee and regardless of the state's size, or return why the item is inadmissible (K3)."""
@@ -402,7 +404,7 @@ class Interpreter:
             rejection = self._check_limits(entry) or self.messages.check_capacity(bundle, _must_wait(entry))
         if rejection:
             return self._get_result(entry, rejection)
-        self.state_bytes += self.accounts.admit(bundle, entry.held_fee, entry.is_decrypted)
+        self.quotas.sizes[SYSTEM] += self.accounts.admit(bundle, entry.held_fee, entry.is_decrypted)
         self.messages.reserve(bundle)
         if early_abort:
             self._decide(entry, Status.ABORT, early_abort)
@@ -654,13 +656,15 @@ class Interpreter:
 
     def _account_for_commit(self, entry: LogEntry) -> str:
         """Update the reserves and the state size for an accepted item, or return why it aborts (A24, A28)."""
-        growth = self._compute_growth(entry)
+        changes = self._list_changes(entry)
+        growth = {rollup: measure_change(before, writes) for rollup, before, writes in changes}
         if entry.message is not None:
+            growth[SYSTEM] = 0 if entry.is_forced else DELIVERED_ID_BYTES
             self.reserves.arrive(entry.message)
         elif entry.bundle is not None:
-            state_fee = 0 if entry.is_forced else self.parameters.fee_per_state_byte * max(growth, 0)
-            if reason := self._check_room(entry, growth):
-                return reason
+            state_fee = 0 if entry.is_forced else self.parameters.fee_per_state_byte * max(sum(growth.values()), 0)
+            if not entry.is_forced and not all(self.quotas.has_room(*change) for change in changes):
+                return "STATE_FULL"
             # The deposit of a waiting bundle always covers the fee.
             if not _must_wait(entry) and self.fee_balances[entry.bundle.payer] < state_fee:
                 return "STATE_UNFUNDED"
@@ -668,23 +672,30 @@ class Interpreter:
             if overdrawn := [rollup for (rollup, _), amount in held.items() if amount < 0]:
                 return f"RESERVE:{self.rollups.names[min(overdrawn)]}"
             self.reserves.held, entry.state_fee = held, state_fee
-        self.state_bytes += growth
+        for namespace, size in growth.items():
+            self.quotas.sizes[namespace] += size
         return ""
 
-    def _check_room(self, entry: LogEntry, growth: int) -> str:
-        is_full = growth > max(self.parameters.max_state_bytes - self.state_bytes, 0)
-        return "STATE_FULL" if is_full and not entry.is_forced else ""
+    def _check_prepaid_room(self, entry: LogEntry, bundle: Bundle) -> str:
+        """Return why the system state has no room for what the bundle pays at admission, if so (A28)."""
+        prepaid, names = count_prepaid_bytes(bundle), [each.name for leg in bundle.legs for each in leg.operations]
+        is_first = prepaid == CHANNEL_BYTES and bundle.channel == 0 and self.fee_balances.get(bundle.payer, 0) > 0
+        is_exempt = entry.is_forced or (is_first and any(name in EXIT_OPERATIONS for name in names))
+        return "" if is_exempt or prepaid <= self.quotas.get_room(SYSTEM) else "STATE_FULL"
 
-    def _compute_growth(self, entry: LogEntry) -> int:
-        """Return the bytes that committing the item adds to the state that every node holds (A28)."""
-        growth, writes = 0, entry.embedded_writes
+    def _is_system_exit(self, bundle: Bundle) -> bool:
+        """Return whether the growth of a system item needs no room (A28)."""
+        name, validator = bundle.legs[0].operations[0].name, self.staking.validators.get(bundle.payer)
+        if name == "set_keys":
+            return validator is not None and self.staking.keys[list_keys(validator)[0]].end_epoch > 0
+        return name in EXIT_OPERATIONS
+
+    def _list_changes(self, entry: LogEntry) -> list[tuple[RollupId, State, State]]:
+        """Return each embedded rollup that the item writes, with its state before the item and the writes."""
+        writes = entry.embedded_writes
         if entry.message is not None:
-            growth = 0 if entry.is_forced else DELIVERED_ID_BYTES
             writes = self.messages.compute_writes(entry.message, self.get_state(entry.message.destination, entry))
-        for rollup in writes.keys() - self.rollups.external:
-            state = self.get_state(rollup, entry)
-            growth += measure(writes[rollup]) - measure({key: state.get(key, 0) for key in writes[rollup]})
-        return growth
+        return [(each, self.get_state(each, entry), writes[each]) for each in writes.keys() - self.rollups.external]
 
     def _decide(self, entry: LogEntry, status: Status, reason: str, fee: int = 0) -> None:
         entry.status = status

@@ -180,6 +180,7 @@ def _list_genesis_cases() -> list[Case]:
     addresses = [bytes([index]) * 20 for index in range(1, 5)]
     external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
+    oversized = (replace(GENESIS.rollups[0], state_quota=448 << 20), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
     valid = [
         ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
@@ -222,6 +223,7 @@ def _list_genesis_cases() -> list[Case]:
         ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
+        ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),

@@ -18,6 +18,7 @@ from sequencer_spec.ethereum import (
 )
 from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, Origin, SealedBlock
 from sequencer_spec.execution.decryption import is_encrypted
+from sequencer_spec.execution.fees import measure
 from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares, record_shares, release_shares
@@ -56,7 +57,7 @@ def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -
             outcomes += [next(concluded)] if is_encrypted(item) else _execute(network, item, time_ms)
         results = [{"status": status.name, "reason": reason} for status, reason in outcomes]
         sealed = [_describe_block(key, network.rollups[key], each) for key, each in network.end_block(time_ms).items()]
-        system = {key: str(value) for key, value in network.system.items()}
+        system = {key: str(value) for key, value in (network.system | network.quotas.entries).items()}
         reports.append({"results": results, "system": system, "sealed": sealed})
     return {"blocks": reports}
 
@@ -89,8 +90,11 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
     }
 
 
-def _make_genesis(**parameters: Any) -> Genesis:
-    """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage."""
+def _make_genesis(room: int | None = None, **parameters: Any) -> Genesis:
+    """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage.
+
+    `room` is the number of bytes that each rollup has left of its quota (A28).
+    """
     code = b"\0"
     accounts = {ALICE: Account(0, ETHER), BOB: Account(0, BOBS_BALANCE), CAROL: Account(1, ETHER, keccak(code))}
     state = {f"a/{address.hex()}": account.to_bytes() for address, account in accounts.items()}
@@ -98,6 +102,8 @@ def _make_genesis(**parameters: Any) -> Genesis:
     rollups = [
         replace(each, state=tuple(sorted(state.items()))) for each in samples.GENESIS.rollups if each.vm == EVM_VM
     ]
+    if room is not None:
+        rollups = [replace(each, state_quota=measure(dict(state)) + room) for each in rollups]
     validators = samples.list_validators(1)
     return replace(samples.GENESIS, validators=validators, rollups=tuple(rollups), parameters=Parameters(**parameters))
 
@@ -137,8 +143,10 @@ def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]
 
 
 def _make_inbox_case() -> Case:
-    genesis = _make_genesis(evm_gas_burst=1, evm_gas_per_second=1, max_state_bytes=1)
-    genesis = add_l1(replace(genesis, rollups=tuple(replace(each, state=()) for each in genesis.rollups)))
+    genesis = _make_genesis(evm_gas_burst=1, evm_gas_per_second=1)
+    genesis = add_l1(
+        replace(genesis, rollups=tuple(replace(each, state=(), state_quota=0) for each in genesis.rollups))
+    )
     marked = make_transaction(nonce=2, gas=30_000, access_list=((FORCED_ONLY_ADDRESS, ()),))
     tipped = make_transaction(nonce=1, max_fee=2 * MIN_BASE_FEE, priority_fee=1)
     aborting = make_transaction(nonce=3, max_fee=2 * MIN_BASE_FEE, priority_fee=1, value=ETHER)
@@ -284,7 +292,7 @@ def _list_delegation_cases() -> list[Case]:
             "A32.3 A32.4 A32.5",
             "A",
             {100: [_send(make_delegation(valid, value=0))]},
-            max_state_bytes=EvmNetwork(_make_genesis()).system["state_bytes"],
+            room=0,
         ),
     ]
 
@@ -450,11 +458,18 @@ def _list_cases() -> list[Case]:
             {1_000: [_bundle(bobs, one, conditions=(true[0], *false))]},
         ),
         _make_case(
-            "A transfer aborts if its new account does not fit in the state",
+            "A transfer aborts if its new account does not fit in its own rollup, and the coinbase needs no room",
             "A32.3 A32.4 A32.5",
-            "CAC",
-            {100: [_send(one), _send(two), _send(replace(two, nonce=1, to=BOB))]},
-            max_state_bytes=EvmNetwork(_make_genesis()).system["state_bytes"] + ACCOUNT_BYTES,
+            "CACC",
+            {
+                100: [
+                    _send(one),
+                    _send(replace(one, nonce=1, to=fill(9)[:20])),
+                    _send(replace(one, nonce=2, to=BOB, max_fee=2 * MIN_BASE_FEE, priority_fee=1)),
+                    _send(two),
+                ]
+            },
+            room=ACCOUNT_BYTES,
         ),
         _make_case(
             "Each rollup has a budget that admits items while it is positive and refills with block time",
@@ -489,8 +504,8 @@ HANDLERS = [
         results begins with the plaintexts (H8).
         Output: {blocks: [{results, system, sealed}]}.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
-        system has the decimal values of the system keys state_bytes, gas/<budget>/debt and gas/<budget>/time for
-        every budget, with 0 for an absent key.
+        system has the decimal values of the system keys gas/<budget>/debt and gas/<budget>/time for every budget and
+        state_bytes/<namespace> for every namespace, with 0 for an absent key.
         sealed has one element for each rollup that sealed a block, in ascending order: {rollup, number,
         base_fee (decimal), excess (decimal), prev_randao,
         receipts: [{status (0 or 1), gas_used}], accounts (the decimal [nonce, balance] of every non-empty address),

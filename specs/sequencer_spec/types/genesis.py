@@ -30,6 +30,7 @@ from sequencer_spec.types.primitives import (
 )
 
 MAX_GENESIS_ENTRIES = 120_000
+MAX_STATE_BYTES = 512 << 20
 DATA_VM = "data"
 EVM_VM = "evm"
 ANVIL_VM = "anvil"
@@ -93,6 +94,7 @@ class Rollup:
     chain_id: Annotated[int, Range(0, 2**53 - 1)] = 0
     plugin: Plugin | None = None
     recovery_address: OptionalL1Address = b""
+    state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 32 << 20
 
     def validate(self) -> None:
         is_external = self.kind == RollupKind.EXTERNAL
@@ -137,6 +139,7 @@ class Genesis:
         require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
+        require(sum(self.state_quotas.values()) <= MAX_STATE_BYTES, "the state quotas must fit in a snapshot (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
         if self.l1 is not None:
@@ -163,6 +166,12 @@ class Genesis:
     def min_decide_within(self) -> int:
         """The shortest timeout of a bundle that touches an external rollup (A21)."""
         return min(MAX_DECIDE_WITHIN, self.committee.max_faulty_leader_run + 5)
+
+    @property
+    def state_quotas(self) -> dict[RollupId, int]:
+        """The quota of the system state and of each embedded rollup (A28)."""
+        rollups = {each.id: each.state_quota for each in self.rollups if not each.executors}
+        return {0: self.parameters.system_state_quota, **rollups}
 
     @property
     def blocking_heights(self) -> int:

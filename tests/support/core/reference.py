@@ -19,7 +19,7 @@ class ComparedHarness(ExternalHarness):
         assert reference.apply(block.header, [self.make_item(item) for item in items]) == block.results
         expected = [(each.item_id, each.reason, each.fee) for each in reference.decisions]
         assert [(each.item_id, each.reason, each.fee) for each in block.decisions] == expected
-        counts = reference.reserves.entries | {"state_bytes": reference.state_bytes}
+        counts = reference.reserves.entries | reference.quotas.entries
         assert {key: self.get(0, key) or 0 for key in counts} == counts
         assert block.commitment.digest == reference.compute_commitment_digest(block.commitment.parent)
         return block

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.execution.atomicity.system_state import STATE_BYTES_KEY
+from sequencer.execution.atomicity.state_quota import LARGE_WITHDRAWAL_GWEI
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
@@ -23,7 +23,9 @@ from sequencer.protocol.ethereum.transaction import Transaction, decode_transact
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from tests.support.core.evm import (
     ALICE,
@@ -280,13 +282,40 @@ def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_h
     assert get_results(harness.run(third, step_ms=1)) == [(Status.COMMIT, "")]
 
 
-def test_A28_A32_transaction_that_would_overfill_the_state_aborts(harness: EvmHarness) -> None:
-    harness.run(encode_plain(harness.make(to=COUNTER)))
-    size = harness.engine.get_system_value(STATE_BYTES_KEY)
-    harness = make_harness(max_state_bytes=size)
-    block = harness.run(*(encode_plain(harness.make(chain_id, to=COUNTER)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A)))
-    assert [reason for _, reason in get_results(block)] == ["", "STATE_FULL", ""]
-    assert harness.engine.get_system_value(STATE_BYTES_KEY) == size
+def make_full_harness() -> EvmHarness:
+    """Return a network whose first EVM rollup has no room."""
+    genesis, full = make_evm_genesis(CONTRACTS), ROLLUPS[CHAIN_A]
+    quota = EvmHarness(genesis).engine.get_state_bytes(full)
+    rollups = tuple(replace(each, state_quota=quota) if each.id == full else each for each in genesis.rollups)
+    return EvmHarness(replace(genesis, rollups=rollups))
+
+
+def test_A28_A32_transaction_that_would_overfill_its_rollup_aborts_and_other_rollups_go_on() -> None:
+    harness = make_full_harness()
+    size = harness.engine.get_state_bytes(ROLLUPS[CHAIN_A])
+    block = harness.run(*(encode_plain(harness.make(chain_id, to=COUNTER)) for chain_id in (CHAIN_A, CHAIN_B)))
+    assert [reason for _, reason in get_results(block)] == ["STATE_FULL", ""]
+    assert harness.engine.get_state_bytes(ROLLUPS[CHAIN_A]) == size
+
+
+def test_A28_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_always_commit() -> None:
+    harness, rollup = make_full_harness(), ROLLUPS[CHAIN_A]
+    quota, payees = harness.engine.get_state_bytes(rollup), (number.to_bytes(20) for number in range(1, 100))
+
+    def withdraw(gwei: int, tip: int = 0) -> str:
+        call = {
+            "to": WITHDRAWALS_ADDRESS,
+            "data": encode_call("withdraw(address)", next(payees)),
+            "value": gwei * 10**9,
+        }
+        fees = {"max_fee_per_gas": 2 * MIN_BASE_FEE, "max_priority_fee_per_gas": tip}
+        return harness.run(encode_plain(harness.make(**call, **fees))).results[0].reason
+
+    reasons = [withdraw(1) for _ in range(20)]
+    assert (reasons[0], reasons[-1]) == ("", "STATE_FULL")
+    assert quota < harness.engine.get_state_bytes(rollup) <= quota + quota // 16
+    assert withdraw(LARGE_WITHDRAWAL_GWEI - 1) == "STATE_FULL"
+    assert withdraw(LARGE_WITHDRAWAL_GWEI, tip=1) == ""
 
 
 @pytest.mark.parametrize("change", [{"is_success": False}, {"gas_used": 1}, {"raw": b""}, {"item_id": bytes(32)}])
@@ -312,11 +341,11 @@ def test_A32_authorization_takes_effect_even_if_its_transaction_reverts(
 
 
 def test_A32_authorization_of_a_reverting_transaction_cannot_exceed_the_state_limit() -> None:
-    size = make_harness().engine.get_system_value(STATE_BYTES_KEY)
-    harness = make_harness(max_state_bytes=size)
+    harness = make_full_harness()
+    size = harness.engine.get_state_bytes(ROLLUPS[CHAIN_A])
     harness.run(encode_plain(harness.make(to=REVERTER, **authorize(BOB, COUNTER, 0))))
     assert [harness.get_account(CHAIN_A, each).nonce for each in (ALICE, BOB)] == [1, 0]
-    assert harness.engine.get_system_value(STATE_BYTES_KEY) == size
+    assert harness.engine.get_state_bytes(ROLLUPS[CHAIN_A]) == size
 
 
 def test_A29_bundle_cannot_contain_an_authorization(harness: EvmHarness) -> None:

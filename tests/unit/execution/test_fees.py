@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import AtLeast, BundleHeader, Leg, NonceIs, Operation, OutputReference
 from sequencer.protocol.items.fees import CHANNEL_BYTES, DELIVERY_BYTES, compute_fee
 from sequencer.protocol.parameters import Parameters
@@ -30,15 +31,13 @@ GENESIS = replace(EXTERNAL_GENESIS, parameters=PRICES)
 SEND = make_leg(ALPHA, Operation("send", (BETA, "USD", UNFUNDED_ACCOUNT, 1)))
 
 
-def get_size(chain: ExternalHarness) -> int:
-    return int(chain.get(0, "state_bytes") or 0)
-
-
 def make_chain(room: int = 1 << 20, fee_balance: int = FEE_BALANCE) -> ComparedHarness:
-    """Return a chain on which Alice has opened a channel and `room` bytes of state are left."""
+    """Return a chain on which Alice has opened a channel and each namespace has `room` bytes left."""
     genesis = replace(GENESIS, fee_balances=((ALICE, fee_balance),))
-    limit = get_size(ExternalHarness(genesis)) + CHANNEL_BYTES + room
-    chain = ComparedHarness(replace(genesis, parameters=replace(PRICES, max_state_bytes=limit)))
+    get_size = ExternalHarness(genesis).engine.get_state_bytes
+    rollups = tuple(replace(each, state_quota=get_size(each.id) + room) for each in genesis.rollups)
+    parameters = replace(PRICES, system_state_quota=get_size(0) + CHANNEL_BYTES + room)
+    chain = ComparedHarness(replace(genesis, rollups=rollups, parameters=parameters))
     chain.run(chain.bundle(make_leg(ALPHA)))
     return chain
 
@@ -118,6 +117,18 @@ def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> N
     rejection = chain.engine.check_admission(chain.bundle(make_leg(ALPHA), channel=2), 9, 0, 0)
     assert rejection is not None
     assert rejection.reason == "STATE_FULL"
+
+
+def test_A28_full_rollup_does_not_use_the_room_of_another() -> None:
+    chain = make_chain(room=108)
+    assert run(chain, make_leg(GAMMA, set_key("kv/a", bytes(72))))[0] == ""
+    assert run(chain, make_leg(GAMMA, set_key("kv/b")))[0] == "STATE_FULL"
+    assert run(chain, make_leg(ALPHA, transfer(UNFUNDED_ACCOUNT, 1)), channel=1)[0] == ""
+
+
+def test_A28_genesis_whose_quotas_exceed_a_snapshot_is_refused() -> None:
+    with pytest.raises(DecodeError, match=r"rollups\.state_quota"):
+        replace(GENESIS, rollups=tuple(replace(each, state_quota=256 << 20) for each in GENESIS.rollups)).verify()
 
 
 def test_A28_pending_bundles_cannot_share_the_last_free_bytes() -> None:

@@ -7,6 +7,7 @@ import { parameters } from "./parameters.js";
 
 const MAX_GENESIS_BYTES = 24 * 1024 * 1024;
 const LANE_MEMORY_BYTES = 64 * 1024 * 1024;
+const MAX_STATE_BYTES = 512 * 1024 * 1024;
 const MAX_ENTRIES = 120_000;
 
 /** The namespace of fee balances, sequence numbers and system items (A27). */
@@ -52,6 +53,7 @@ const rollup = c.struct({
   evmChainId: c.bigUint(0n, 2n ** 53n - 1n),
   plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
   recoveryAddress: c.bytes(0, 20),
+  stateQuota: c.uint(MAX_STATE_BYTES),
 });
 
 const genesis = c.struct({
@@ -109,6 +111,12 @@ export function decodeGenesis(data: Uint8Array): Genesis {
       "set exactly for evm and anvil",
     );
   });
+  const stateBytes = rollups.reduce((sum, { kind, stateQuota }) => sum + (kind === "embedded" ? stateQuota : 0), 0);
+  c.check(
+    stateBytes + fields.parameters.systemStateQuota <= MAX_STATE_BYTES,
+    "genesis.rollups",
+    "given state quotas of at most 512 MiB in total",
+  );
   const laneBytes = validators.length * (fields.parameters.maxBatchBytes + 1024);
   c.check(
     laneBytes <= LANE_MEMORY_BYTES,

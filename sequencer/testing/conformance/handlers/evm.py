@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
+from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -39,7 +40,9 @@ def _run_blocks(given: Json) -> Json:
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
-                "system": {key: str(system.get(key) or 0) for key in (*gas_keys, "state_bytes")},
+                "system": {
+                    key: str(system.get(key) or 0) for key in (*gas_keys, *map(make_size_key, genesis.state_quotas))
+                },
                 "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
             }
         )

@@ -1,4 +1,4 @@
-"""Parse the `--rollups` option, a comma-separated list of `NAME[:VM][:executors=N][:chain_id=N]` entries.
+"""Parse the `--rollups` option, a list of `NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES]` entries.
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
 nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
@@ -7,11 +7,13 @@ nodes execute it and attest to the results. The VM `data` orders opaque entries 
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
 from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, MAX_CHAIN_ID, MAX_EXECUTORS, NAME_PATTERN
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.parameters import MAX_STATE_BYTES
 
 MAX_ROLLUPS = 64
 ROLLUPS_WITHOUT_ENGINE = "alpha,beta,gamma"
@@ -22,8 +24,12 @@ DEFAULT_VM = "transfer"
 MAX_LOCAL_EXECUTORS = 32
 """Limit on the total number of executors across all rollups."""
 FIRST_CHAIN_ID = 901
+"""A devnet numbers its Ethereum rollups from here."""
+RANDOM_CHAIN_IDS = range(2**32, 2**52 - 20)
+"""The chain ids of other networks. Public chains rarely use these, and MetaMask refuses higher ones."""
+MAX_DEFAULT_STATE_QUOTA = 128 << 20
 ETHEREUM_VMS = (EVM_VM, ANVIL_VM)
-_OPTION_LIMITS = {"executors": MAX_EXECUTORS, "chain_id": MAX_CHAIN_ID}
+_OPTION_LIMITS = {"executors": MAX_EXECUTORS, "chain_id": MAX_CHAIN_ID, "state_quota": MAX_STATE_BYTES}
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +41,16 @@ class RollupConfig:
     executors: int = 0
     """Number of executors, or 0 for an embedded rollup."""
     chain_id: int = 0
-    """The EIP-155 chain id of an Ethereum rollup. By default they are numbered from `FIRST_CHAIN_ID`."""
+    """The EIP-155 chain id of an Ethereum rollup."""
+    state_quota: int = 0
+    """The size in bytes at which an embedded rollup's state stops growing, or 0 for `divide_state_quota` to choose."""
 
 
-def parse_rollups(text: str) -> tuple[RollupConfig, ...]:
-    """Parse the option's value. Raise `LocalError` if it is invalid."""
+def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[RollupConfig, ...]:
+    """Parse the option's value. Raise `LocalError` if it is invalid.
+
+    Ethereum rollups that name no chain id take theirs from the endless `chain_ids`, or else from those of a devnet.
+    """
     rollups = tuple(_parse_rollup(part) for part in text.split(","))
     if len({rollup.name for rollup in rollups}) != len(rollups):
         raise LocalError(f"--rollups {text}: duplicate rollup name")
@@ -50,11 +61,22 @@ def parse_rollups(text: str) -> tuple[RollupConfig, ...]:
     chosen = [rollup.chain_id for rollup in rollups if rollup.chain_id]
     if len(set(chosen)) != len(chosen):
         raise LocalError(f"--rollups {text}: duplicate chain_id")
-    free = (chain_id for chain_id in count(FIRST_CHAIN_ID) if chain_id not in chosen)
+    free = (chain_id for chain_id in chain_ids or count(FIRST_CHAIN_ID) if chain_id not in chosen)
     return tuple(
         replace(rollup, chain_id=next(free)) if rollup.vm in ETHEREUM_VMS and not rollup.chain_id else rollup
         for rollup in rollups
     )
+
+
+def divide_state_quota(rollups: Sequence[RollupConfig], system_quota: int) -> list[int]:
+    """Return each rollup's quota. Those that have state and name none share what a snapshot has left (A28)."""
+    sharing = [each for each in rollups if not (each.state_quota or each.executors or each.vm == DATA_VM)]
+    left = MAX_STATE_BYTES - system_quota - sum(each.state_quota for each in rollups)
+    if left < len(sharing):
+        limit = MAX_STATE_BYTES - system_quota
+        raise LocalError(f"--rollups: the embedded rollups have {limit} bytes in total; lower a state_quota")
+    share = min(MAX_DEFAULT_STATE_QUOTA, left // max(1, len(sharing)))
+    return [share if each in sharing else each.state_quota for each in rollups]
 
 
 def _parse_rollup(part: str) -> RollupConfig:
@@ -73,13 +95,15 @@ def _parse_rollup(part: str) -> RollupConfig:
         raise LocalError(f"--rollups {part}: use {name}:{EVM_VM} for an embedded EVM, or {name}:{ANVIL_VM}:executors=N")
     if config.chain_id and vm not in ETHEREUM_VMS:
         raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {ANVIL_VM} have a chain_id")
+    if config.state_quota and (config.executors or vm == DATA_VM):
+        raise LocalError(f"--rollups {part}: validators hold no state of this rollup; remove state_quota")
     return config
 
 
 def _parse_option(part: str, option: str) -> tuple[str, int]:
     name, _, value = option.partition("=")
     if name not in _OPTION_LIMITS:
-        raise LocalError(f"--rollups {part}: expected NAME[:VM][:executors=N][:chain_id=N]")
+        raise LocalError(f"--rollups {part}: expected NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES]")
     if not value.isdecimal() or len(value) > 20 or not 1 <= int(value) <= _OPTION_LIMITS[name]:
         raise LocalError(f"--rollups {part}: expected {name}=N with N in 1..{_OPTION_LIMITS[name]}")
     return name, int(value)

@@ -35,6 +35,7 @@ class EvmReferenceInterpreter(ReferenceInterpreter):
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem]) -> None:
         super().__init__(network, check_plaintext)
         self.evm = EvmNetwork(self.genesis, _MarkerRollup)
+        self.evm.quotas = self.quotas
         self.sealed: dict[RollupId, SealedBlock] = {}
         """The blocks that the EVM rollups sealed at the latest height."""
 
@@ -48,9 +49,7 @@ class EvmReferenceInterpreter(ReferenceInterpreter):
             return super().apply_item(index, item, checked, is_forced, is_decrypted)
         self.items.append((item, checked))
         item_id, origin = spec.compute_item_id(item, checked), Origin.DECRYPTED if is_decrypted else Origin.ORDERED
-        self.evm.system["state_bytes"] = self.state_bytes
         status, reason = self.evm.execute(checked, self._block.time_ms, origin)
-        self.state_bytes = self.evm.system["state_bytes"]
         if status is not Status.INADMISSIBLE:
             self._decide(LogEntry(item_id, index, self._block, {}), status, reason, 0)
         return ItemResult(index, item_id, status, reason, 0)

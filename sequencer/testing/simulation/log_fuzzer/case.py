@@ -56,9 +56,11 @@ class Case:
 
 
 def make_config(seed: int) -> CaseConfig:
-    """Return a seed's configuration. One in eight has a compromised rollup."""
+    """Return a seed's configuration. One in eight has a compromised rollup, and one in five has nearly full ones."""
     random = Random(seed)
     config = draw_config(random, ALL if seed % 3 == 0 else None)
+    if seed % 5 == 4:
+        config = replace(config, room=seed % 3 * 40)
     return (
         replace(config, compromised=frozenset({random.choice(sorted(config.external))}))
         if seed % 16 in (6, 15)

@@ -68,6 +68,8 @@ class CaseConfig:
     """Probability, in percent, that a block omits an available certificate."""
     compromised: frozenset[RollupId] = frozenset()
     """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
+    room: int | None = None
+    """The bytes that each rollup has left of its quota at the start, if they are scarce (A28)."""
 
 
 def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> CaseConfig:
@@ -127,7 +129,7 @@ class LogGenerator:
     def __init__(self, seed: int, config: CaseConfig) -> None:
         self.random = Random(seed)
         self.config = config
-        self.genesis = make_genesis(config.external)
+        self.genesis = make_genesis(config.external, config.room)
         self.reference = ReferenceInterpreter(self.genesis)
         self.workload = make_workload(self.genesis, self.random, config.undeclared)
         self.workload.peek = lambda rollup, key: int(str(self.reference.get_state(rollup, None).get(key, 0)))

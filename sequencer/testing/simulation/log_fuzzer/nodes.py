@@ -120,11 +120,8 @@ class NodeChecker:
         reference = self._generator.reference
         expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
         expected |= {f"sequence/{p.hex()}/{channel}": number for (p, channel), number in reference.sequences.items()}
-        expected |= {
-            "held": reference.held,
-            "burned": reference.burned,
-            "state_bytes": reference.state_bytes,
-        } | reference.reserves.entries
+        expected |= {"held": reference.held, "burned": reference.burned}
+        expected |= reference.quotas.entries | reference.reserves.entries
         for key, value in expected.items():
             require(
                 system.get(key, 0) == value,

@@ -13,6 +13,7 @@ from sequencer.protocol.items.bundle import AccessMode, AccessSet, Bundle, Leg, 
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId, StateValue
+from sequencer.protocol.state.journal import measure_entry
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
 
@@ -43,8 +44,11 @@ EXECUTOR_SIGNERS = {
 VERIFIER = SCHEME.make_verifier()
 
 
-def make_genesis(external: frozenset[RollupId]) -> Genesis:
-    """Return a genesis in which the given rollups are external and the others are embedded."""
+def make_genesis(external: frozenset[RollupId], room: int | None = None) -> Genesis:
+    """Return a genesis in which the given rollups are external and the others are embedded.
+
+    With `room`, the quota of each rollup is that many bytes above its initial size.
+    """
     rollups = []
     for rollup, name, vm in ROLLUPS:
         executors = tuple(
@@ -53,6 +57,8 @@ def make_genesis(external: frozenset[RollupId]) -> Genesis:
         kind = RollupKind.EXTERNAL if rollup in external else RollupKind.EMBEDDED
         state = tuple(sorted(_make_state(vm)))
         rollups.append(Rollup(rollup, name, vm, kind, state, executors if rollup in external else ()))
+        if room is not None:
+            rollups[-1] = replace(rollups[-1], state_quota=sum(measure_entry(*entry) for entry in state) + room)
     fee_balances = tuple(sorted((account, FEE_BALANCE) for account in ACCOUNTS[:-1]))
     host = "peer"
     keys = (Ed25519Signer(bytes([number]) * 32).public_key for number in range(9, 13))

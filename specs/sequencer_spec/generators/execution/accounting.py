@@ -65,11 +65,24 @@ def _(s: Scenario) -> None:
     s.bundle(leg(GAMMA, op("delete", "kv/a")))
 
 
-@FEES.case("growth may fill the room but not exceed it", "A28.2", room=108 + 36)
+@FEES.case("growth may fill the room but not exceed it", "A28.2", rollup_room=36)
 def _(s: Scenario) -> None:
     s.bundle(put(GAMMA, "kv/ab"), expect="STATE_FULL")
     s.bundle(put(GAMMA))
     s.bundle(put(GAMMA, value=2))
+
+
+@FEES.case("each rollup has its own room, and shrinking one makes no room on another", "A28.2", rollup_room=36)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA))
+    s.bundle(put(GAMMA, "kv/b"), leg(ALPHA, op("delete", "kv/text")), expect="STATE_FULL")
+    s.bundle(put(BETA))
+    s.bundle(pay(CAROL, 1))
+
+
+@FEES.case("a full system state leaves room on the rollups", "A28.2", room=108)
+def _(s: Scenario) -> None:
+    s.bundle(put(GAMMA))
 
 
 @FEES.case("a channel and a send need room for their prepaid bytes", "A3.3 A28.1", room=108 + 222)
@@ -87,18 +100,18 @@ def _(s: Scenario) -> None:
     s.bundle(put(GAMMA))
 
 
-@FEES.case("NO and DEP precede STATE_FULL", "A8.8 A41.1", room=108)
+@FEES.case("NO and DEP precede STATE_FULL", "A8.8 A41.1", rollup_room=0)
 def _(s: Scenario) -> None:
     s.bundle(put(ALPHA), fail(BETA), expect="NO:*")
     s.bundle(put(ALPHA), deps=[bytes(32)], expect="DEP:*")
 
 
-@FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.2 A41.1", room=108, fee_balances={ALICE: 1108}, **STATE_FEES)
+@FEES.case("STATE_FULL precedes STATE_UNFUNDED", "A28.2 A41.1", rollup_room=0, fee_balances={ALICE: 1108}, **STATE_FEES)
 def _(s: Scenario) -> None:
     s.bundle(put(GAMMA), expect="STATE_FULL")
 
 
-@FEES.case("STATE_FULL precedes RESERVE", "A28.2 A41.1", room=108, has_executors=True)
+@FEES.case("STATE_FULL precedes RESERVE", "A28.2 A41.1", rollup_room=0, has_executors=True)
 def _(s: Scenario) -> None:
     s.yes(s.bundle(*move(DELTA, BETA, 1001), expect="STATE_FULL"), is_false=True)
 
@@ -117,10 +130,11 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
 
 
-@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223, has_executors=True)
+@FEES.case("a delivery grows a full state", "A28.4", room=108 + 223, rollup_room=0, has_executors=True)
 def _(s: Scenario) -> None:
     s.yes(s.bundle(send(DELTA)))
-    s.bundle(put(GAMMA, value=bytes(223 - 36)))
+    s.bundle(pay(CAROL, 1))
+    s.bundle(leg(ALPHA), channel=1)
     s.advance()
     s.roots(1)
     s.deliver(DELTA, 1)

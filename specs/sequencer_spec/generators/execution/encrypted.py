@@ -281,8 +281,8 @@ def _(b: Blocks) -> None:
 
 
 def _make_genesis_with_room(room: int) -> Genesis:
-    limit = Chain(_make_genesis()).interpreter.state_bytes + room
-    return _make_genesis(max_state_bytes=limit, evm_gas_burst=1)
+    limit = Chain(_make_genesis()).interpreter.quotas.sizes[0] + room
+    return _make_genesis(system_state_quota=limit, evm_gas_burst=1)
 
 
 @_case("a new channel needs room in the state, after gas", "H6.1", _make_genesis_with_room, room=215)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import get_key, list_executors, list_validators
 from sequencer_spec.signatures import SCHEME
@@ -49,11 +49,13 @@ def make_genesis(
     fee_balances: Mapping[bytes, int] | None = None,
     room: int | None = None,
     has_l1: bool = False,
+    rollup_room: int | None = None,
     **parameters: Any,
 ) -> Genesis:
-    """Return a genesis at time 0 with one validator, so the grace period is 6 heights. `room` is that of A28.
+    """Return a genesis at time 0 with one validator, so the grace period is 6 heights.
 
-    With an L1, it has four validators and no ether.
+    `room` is that of the system state, and `rollup_room` that of each rollup (A28). With an L1, the genesis has four
+    validators and no ether.
     """
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
@@ -63,8 +65,10 @@ def make_genesis(
             replace(each, state=tuple(pair for pair in each.state if "eth" not in pair[0])) for each in rollups
         )
         genesis = add_l1(replace(genesis, validators=list_validators(1, 1, 1, 1), rollups=rollups))
-    if room is None:
-        return genesis
-    return replace(
-        genesis, parameters=Parameters(max_state_bytes=Interpreter(genesis).state_bytes + room, **parameters)
-    )
+    sizes = Quotas(genesis).sizes
+    if rollup_room is not None:
+        rollups = tuple(replace(each, state_quota=sizes.get(each.id, 0) + rollup_room) for each in genesis.rollups)
+        genesis = replace(genesis, rollups=rollups)
+    if room is not None:
+        genesis = replace(genesis, parameters=Parameters(system_state_quota=sizes[0] + room, **parameters))
+    return genesis

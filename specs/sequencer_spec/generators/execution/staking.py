@@ -188,9 +188,20 @@ def _(s: Scenario) -> None:
     set_keys(s, ALICE, "v0", "a1", fails="SLASHED")
 
 
-@STAKING.case("an accusation is admitted although the state is full", "K3.4", max_state_bytes=1)
+@STAKING.case("an accusation is admitted although the state is full", "K3.4", system_state_quota=1)
 def _(s: Scenario) -> None:
     accuse(s, equivocate(s, "v0", 0), "X1")
+
+
+@STAKING.case(
+    "a full system state admits unbonding and one rotation of an elected key", "A28.5 A28.6", system_state_quota=1
+)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", 1)
+    set_keys(s, ALICE, "v0", "a1")
+    run(s, ALICE, "set_keys", encode(register(s, ALICE, "v0", "a2")), expect="STATE_FULL")
+    run(s, CAROL, "set_keys", encode(register(s, CAROL, "carol", "c1", hosts="def")), expect="STATE_FULL")
+    run(s, CAROL, "bond", UNIT, expect="STATE_FULL")
 
 
 @STAKING.case("a false accusation has no effect", "K3.1 K3.2")

@@ -148,3 +148,22 @@ def test_unknown_vm_is_rejected() -> None:
 def test_out_of_range_validator_count_is_rejected(count: int) -> None:
     with pytest.raises(LocalError, match="--validators"):
         generate_network(replace(CONFIG, validators=count))
+
+
+def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
+    def list_chain_ids(seed: int | None, is_devnet: bool = False) -> list[int]:
+        config = DevnetConfig(1, "a:evm,b:evm:chain_id=7,c:evm", seed, has_public_keys=is_devnet)
+        return [rollup.chain_id for rollup in generate_network(config).genesis.rollups]
+
+    assert list_chain_ids(None, is_devnet=True) == [901, 7, 902]
+    assert list_chain_ids(1) == list_chain_ids(1)
+    drawn = [each for seed in (None, None, 1, 2) for each in list_chain_ids(seed) if each != 7]
+    assert len(set(drawn)) == 8
+    assert min(drawn) >= 2**32
+
+
+def test_rollups_without_a_state_quota_share_what_a_snapshot_has_left() -> None:
+    config = DevnetConfig(1, f"a:state_quota={400 << 20},b,c,d:data,e:executors=1", 1)
+    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 20, 2: 24 << 20, 3: 24 << 20, 4: 0}
+    with pytest.raises(LocalError, match="state_quota"):
+        generate_network(DevnetConfig(1, f"a:state_quota={500 << 20}", 1))

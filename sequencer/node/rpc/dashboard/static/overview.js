@@ -19,6 +19,7 @@ export function renderOverview(chain, error) {
   render("figures", makeFigures(chain));
   render("blocks", drawBlocks(chain, widthOf("blocks")));
   render("votes", drawVotes(chain, widthOf("votes")));
+  render("quotas", listQuotas(chain.status.state));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
   render("transactions", recent.length ? listTransactions(recent) : none());
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
@@ -35,6 +36,12 @@ export function listTransactions(transactions) {
       [statusLabel(status), reason && reasonLabel(reason)],
     ]),
   );
+}
+
+function listQuotas(state) {
+  const kib = (bytes) => `${formatNumber(Math.ceil(bytes / 1024))} KiB`;
+  const rows = Object.entries(state).filter(([, { quota }]) => quota > 0);
+  return table(["Namespace", "Size", "Quota", "Used"], rows.map(([name, { size, quota }]) => [name, kib(size), kib(quota), `${Math.floor((100 * size) / quota)} %`]));
 }
 
 function describeHealth({ status, committee, advancedAt }, error) {

@@ -1,0 +1,124 @@
+"""The quotas that keep the state small enough for state sync, and the exits that they do not refuse (A28).
+
+Each embedded rollup and the system state have a quota of their own. The system key `state_bytes/<namespace>` counts the
+entries of a namespace that clients can add.
+
+An *exit* is a write that a user needs to leave. It counts towards the size, but commits even without room. Each kind of
+exit either happens at most once per entry that the quota has admitted, or has a cost outside this network.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple, TypeAlias
+
+from sequencer.execution.staking import ledger
+from sequencer.protocol.chain.staking import KeyRole
+from sequencer.protocol.ethereum.block import COINBASE
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.items.assets import WITHDRAWN_PREFIX, make_fee_balance_key
+from sequencer.protocol.items.bundle import SET_EXIT, SET_KEYS, UNBOND, WITHDRAW, Bundle
+from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.interface import VM
+
+EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, "unjail"})
+LARGE_WITHDRAWAL_GWEI = 1_000_000
+"""0.001 ether. For each payee of this amount, an attacker loses the ether or pays for a claim on the L1."""
+SMALL_WITHDRAWAL_DIVISOR = 16
+"""Smaller withdrawals cost almost nothing, so they are exits only until a quota is exceeded by this part of it."""
+_WITHDRAWAL_SLOT_PREFIX = f"s/{WITHDRAWALS_ADDRESS.hex()}/"
+_COINBASE_KEY = make_account_key(COINBASE)
+
+Quotas: TypeAlias = Mapping[RollupId, int]
+"""The quota of each namespace that every node holds, in bytes."""
+
+
+class Growth(NamedTuple):
+    """The net bytes that an item adds to one namespace."""
+
+    total: int = 0
+    exits: int = 0
+    """The part of the total that needs no room."""
+    small_withdrawals: int = 0
+    """Another part of it, which needs no room unless the quota is far exceeded."""
+
+
+def make_size_key(namespace: RollupId) -> str:
+    """Return the system key that holds the size of a namespace."""
+    return f"state_bytes/{namespace}"
+
+
+SYSTEM_SIZE_KEY = make_size_key(SYSTEM_NAMESPACE)
+
+
+def measure_growth(vm: VM, checkpoint: int) -> Growth:
+    """Return what the writes since the checkpoint have added to a namespace."""
+    total = vm.get_growth_since(checkpoint)
+    if total <= 0:
+        return Growth(total)
+    is_evm, writes = isinstance(vm, EvmVM), vm.get_writes_since(checkpoint)
+    prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
+    # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
+    exits, small = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set(), set()
+    for key, value in writes.items():
+        if key.startswith(prefix):
+            gwei = int.from_bytes(value) // WEI_PER_GWEI if isinstance(value, bytes) else value or 0
+            (exits if gwei >= LARGE_WITHDRAWAL_GWEI else small).add(key)
+    return Growth(total, *(vm.get_growth_since(checkpoint, keys) if keys else 0 for keys in (exits, small)))
+
+
+def sum_growth(growth: Mapping[RollupId, Growth]) -> int:
+    """Return the net growth of all namespaces, which determines the state fee."""
+    return sum(each.total for each in growth.values())
+
+
+def find_full_namespace(system: Journal, growth: Mapping[RollupId, Growth], quotas: Quotas) -> RollupId | None:
+    """Return the lowest namespace that has no room for its growth, if any."""
+    for namespace, (total, exits, small_withdrawals) in sorted(growth.items()):
+        if total > exits:
+            size, quota = system.get_amount(make_size_key(namespace)), quotas[namespace]
+            is_far_exceeded = size + small_withdrawals > quota + quota // SMALL_WITHDRAWAL_DIVISOR
+            if total - exits - (0 if is_far_exceeded else small_withdrawals) > max(quota - size, 0):
+                return namespace
+    return None
+
+
+def record_growth(system: Journal, growth: Mapping[RollupId, Growth]) -> None:
+    """Add committed growth to the sizes of its namespaces."""
+    for namespace, each in growth.items():
+        if each.total:
+            system.add(make_size_key(namespace), each.total)
+
+
+def is_system_exit(system: Journal, bundle: Bundle) -> bool:
+    """Return whether all growth of a system item that is about to run is an exit.
+
+    Key records are never deleted, so `set_keys` is an exit only if it replaces a consensus key that has been elected.
+    An account can therefore use it once per epoch in which it wins a seat.
+    """
+    name = bundle.legs[0].operations[0].name
+    if name != SET_KEYS:
+        return name in EXIT_OPERATIONS
+    if (validator := ledger.read_validator(system.get, bundle.payer)) is None:
+        return False
+    record = ledger.read_key_record(system.get, ledger.make_record_key(KeyRole.CONSENSUS, validator.public_key))
+    return record is not None and record.end_epoch > 0
+
+
+def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas) -> Rejection | None:
+    """Return a rejection if the bundle opens a channel or sends a message although the system state is full."""
+    prepaid = compute_prepaid_bytes(bundle)
+    if not prepaid or read_amount(SYSTEM_SIZE_KEY) + prepaid <= quotas[SYSTEM_NAMESPACE]:
+        return None
+    is_first_channel = prepaid == CHANNEL_BYTES and bundle.channel == 0
+    has_exit = any(operation.name in EXIT_OPERATIONS for leg in bundle.legs for operation in leg.operations)
+    if is_first_channel and has_exit and read_amount(make_fee_balance_key(bundle.payer)):
+        return None
+    detail = "the system state has reached its quota; use an existing channel, and burn and mint instead of send"
+    return Rejection(Reason.STATE_FULL, "item.body", detail)
