@@ -42,7 +42,7 @@ from sequencer.vm.interface import BlockContext
 
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
-CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False))
+CONFIG = ExecutionConfig({}, {}, {}, Parameters(), 0, 0, StakingRules(1, 1, has_l1=False), genesis.state_quotas)
 
 
 def main() -> int:

@@ -65,7 +65,7 @@ def measure_growth(vm: VM, checkpoint: int) -> Growth:
     is_evm, writes = isinstance(vm, EvmVM), vm.get_writes_since(checkpoint)
     prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
     # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
-    exits, small = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set(), set()
+    exits, small = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set(), set[str]()
     for key, value in writes.items():
         if key.startswith(prefix):
             gwei = int.from_bytes(value) // WEI_PER_GWEI if isinstance(value, bytes) else value or 0

@@ -34,7 +34,7 @@ class Quotas:
 
     def has_room(self, rollup: RollupId, before: State, writes: Mapping[str, StateValue]) -> bool:
         """Return whether a rollup with the state `before` has room for the writes that are not exits."""
-        exits, small = {f"a/{bytes(20).hex()}"} if rollup in self._evm_rollups else set(), set()
+        exits, small = {f"a/{bytes(20).hex()}"} if rollup in self._evm_rollups else set(), set[str]()
         prefix = f"s/{WITHDRAWALS_ADDRESS.hex()}/" if rollup in self._evm_rollups else "withdrawn/"
         for key, value in writes.items():
             if key.startswith(prefix):

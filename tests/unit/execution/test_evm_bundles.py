@@ -303,13 +303,11 @@ def test_A28_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_alwa
     quota, payees = harness.engine.get_state_bytes(rollup), (number.to_bytes(20) for number in range(1, 100))
 
     def withdraw(gwei: int, tip: int = 0) -> str:
-        call = {
-            "to": WITHDRAWALS_ADDRESS,
-            "data": encode_call("withdraw(address)", next(payees)),
-            "value": gwei * 10**9,
-        }
-        fees = {"max_fee_per_gas": 2 * MIN_BASE_FEE, "max_priority_fee_per_gas": tip}
-        return harness.run(encode_plain(harness.make(**call, **fees))).results[0].reason
+        data, fee = encode_call("withdraw(address)", next(payees)), 2 * MIN_BASE_FEE
+        call = harness.make(
+            to=WITHDRAWALS_ADDRESS, data=data, value=gwei * 10**9, max_fee_per_gas=fee, max_priority_fee_per_gas=tip
+        )
+        return harness.run(encode_plain(call)).results[0].reason
 
     reasons = [withdraw(1) for _ in range(20)]
     assert (reasons[0], reasons[-1]) == ("", "STATE_FULL")
