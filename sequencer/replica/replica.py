@@ -13,7 +13,7 @@ the production node or the simulator, must:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
 
@@ -269,8 +269,8 @@ class Replica:
         """Return whether a gossiped item is worth decoding, judging by its header alone (O8)."""
         return self._services.screen.is_wanted(item, self._services.mempool.gossip_window)
 
-    def is_worth_gossiping(self, checked: CheckedItem) -> bool:
-        """Return whether a decoded item justifies forwarding the gossip message that carried it (O8)."""
+    def is_worth_gossiping(self, checked: Collection[CheckedItem]) -> bool:
+        """Return whether most of a gossip message's checked items are new and will pay a fee (O8)."""
         return self._services.mempool.is_worth_gossiping(checked)
 
     def get_held(self, bundle_id: Digest) -> ClientItem | None:

@@ -12,7 +12,7 @@ It notices that by asking for epoch changes on the `open` channel (E6).
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
@@ -102,7 +102,7 @@ class MessageRouter:
         directory: PeerDirectory,
         membership: Membership,
         is_item_wanted: Callable[[bytes], bool],
-        is_worth_gossiping: Callable[[CheckedItem], bool],
+        is_worth_gossiping: Callable[[Collection[CheckedItem]], bool],
         followers: FollowerServer,
         log: FilteringBoundLogger,
         recorder: WireRecorder | None,
@@ -247,7 +247,7 @@ class MessageRouter:
         return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
-        """Queue a message's items, and return whether one is new and would cost its sender a fee."""
+        """Queue a message's items, and return whether most are new and would cost their senders a fee."""
         if not self.has_capacity("items"):
             self.counters["gossip_messages_dropped"] += 1
             return False
@@ -255,7 +255,7 @@ class MessageRouter:
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
-        return any(map(self._is_worth_gossiping, checked.values()))
+        return bool(checked) and self._is_worth_gossiping(checked.values())
 
     async def _receive_votes(self, data: bytes) -> bool:
         """Queue a message's executor votes, and return whether one is new."""

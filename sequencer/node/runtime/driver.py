@@ -266,12 +266,12 @@ class Driver:
         self._check_seconds[id(item)] += stopwatch.read()
         return result
 
-    def _charge_rejected(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
-        """Charge the RPC client for the checks of items that will pay no fee, or whose results it abandoned."""
+    def _charge_unpaid(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
+        """Charge the RPC client for the checks of items that may pay no fee, or whose results it abandoned."""
         seconds = 0.0
         for item, result in zip_longest(items, results):
             cost = self._check_seconds.pop(id(item), 0.0)
-            if result is None or result.rejection is not None or result.is_known:
+            if result is None or result.rejection is not None or result.is_known or result.is_unpaid:
                 seconds += cost
         charge_cpu(seconds)
 
@@ -375,7 +375,7 @@ class Driver:
         finally:
             del self._pending[request]
             self._pending_bytes -= size
-            self._charge_rejected(items, self._results.pop(request, ()))
+            self._charge_unpaid(items, self._results.pop(request, ()))
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
         if request not in self._pending:

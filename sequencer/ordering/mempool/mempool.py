@@ -12,7 +12,7 @@ proportion to its rank for a transaction's channel, so that usually only one inc
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
@@ -20,7 +20,13 @@ from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.delegation import check_delegations
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.gas_pacing import GasPacer, GasState
-from sequencer.ordering.mempool.queues import ChannelQueue, TransactionQueues, has_predecessors
+from sequencer.ordering.mempool.queues import (
+    ChannelQueue,
+    TransactionQueues,
+    follows_gap,
+    has_predecessors,
+    list_conflicts,
+)
 from sequencer.ordering.mempool.ranking import compute_channel_rank
 from sequencer.ordering.mempool.replacement import check_replacement
 from sequencer.ordering.mempool.responses import MAX_PENDING_REQUESTS, PendingResponses
@@ -203,14 +209,28 @@ class Mempool:
         pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
         return self._accounts.check_header(header, size, pending_fees)
 
-    def is_worth_gossiping(self, checked: CheckedItem) -> bool:
-        """Return whether a checked item is a transaction that is not stale, unfunded or a copy of a known one (O8).
+    def is_worth_gossiping(self, message: Collection[CheckedItem]) -> bool:
+        """Return whether at least half of a message's checked items are new transactions that will pay a fee (O8).
 
-        Screening cannot tell this for Ethereum transactions, whose senders are known only from their signatures.
+        Stale, unfunded, gapped and replacing transactions do not count. Screening cannot tell the first two for
+        Ethereum transactions, whose senders are known only from their signatures.
         """
-        if isinstance(checked, EvmBundle):
-            return checked.id not in self._entries and self._accounts.check_evm_bundle(checked, {}) is None
-        return isinstance(checked, ClientItem)
+        awaited: dict[ChannelKey, int] = {}
+        paying = 0
+        items = [each for each in message if isinstance(each, ClientItem)]
+        for item in sorted(items, key=lambda each: each.nonces[0][1]):
+            after = {key: awaited.get(key) or self._get_first_gapped(key) for key, _ in item.nonces}
+            for key, sequence in item.nonces:
+                after[key] = sequence + 1 if sequence == after[key] and not self._is_pending((key, sequence)) else -1
+            is_valid = not isinstance(item, EvmBundle) or self._accounts.check_evm_bundle(item, {}) is None
+            if is_valid and -1 not in after.values():
+                awaited |= after
+                paying += 1
+        return paying > 0 and 2 * paying >= len(message)
+
+    def _get_first_gapped(self, key: ChannelKey) -> int:
+        queue = self._channels.get(key)
+        return self._accounts.get_sequence(*key) if queue is None else queue.first_gapped
 
     # Events
 
@@ -232,15 +252,16 @@ class Mempool:
             item, result = next(decoded)
             item_id = compute_item_id(item, result)
             is_known = item_id in self._entries
+            is_replacement = isinstance(result, ClientItem) and any(map(self._is_pending, result.nonces))
             rejection = self._admit_checked(result, now, waited_ms)
             if rejection is not None:
                 self.counters.rejected += 1
                 hint_ms = retry_ms if rejection.reason is Reason.QUEUE_FULL else 0
                 submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection, hint_ms))
                 continue
-            stage = self._entries[item_id].stage
+            stage, is_unpaid = self._entries[item_id].stage, is_replacement or self._entries[item_id].is_gapped
             status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
-            submissions.append(SubmissionResult(status, item_id, is_known=is_known))
+            submissions.append(SubmissionResult(status, item_id, is_known=is_known, is_unpaid=is_unpaid))
             if stage is EntryStage.IN_LANE:
                 pending.setdefault(item_id, []).append(position)
         self.counters.rejected += len(screened.rejected) + screened.excess
@@ -335,6 +356,7 @@ class Mempool:
                 self._promote(key, now)
                 self._evict(self._queues.find_far_ahead(key))
         self._evict(self._queues.find_aged(now.mono_ms))
+        self._enforce_gapped_quota()
         self._gossip_if_left_out(bool(own_delivered), now)
 
     def _serve_paced(self, now: Instant) -> None:
@@ -438,6 +460,7 @@ class Mempool:
             self._release_ignored(due)
             for key in keys:
                 self._evict(self._queues.find_far_ahead(key))
+            self._enforce_gapped_quota()
 
     def _release_ignored(self, entries: Iterable[MempoolEntry]) -> None:
         """Free the capacity of transactions that validators do not order, which could close a window forever (O6)."""
@@ -460,6 +483,8 @@ class Mempool:
             return None
         entry = self._make_entry(signed, now, is_gossiped)
         queues = self._get_queues(entry)
+        conflicts = list_conflicts(entry, queues)
+        entry.is_duplicate = bool(conflicts) and any(each.stage is not EntryStage.HELD for each in conflicts)
         rejection = (
             self._check(entry, queues)
             or check_replacement(entry, queues)
@@ -470,6 +495,8 @@ class Mempool:
             self.counters.admitted += 1
             self._insert(entry, queues, now)
             entry.ready_ms = now.mono_ms - waited_ms  # The queue for checks is part of the latency.
+            if conflicts:
+                self._enforce_gapped_quota()
         return rejection
 
     def _get_queues(self, entry: MempoolEntry) -> dict[ChannelKey, ChannelQueue]:
@@ -478,21 +505,27 @@ class Mempool:
         for key in entry.channels:
             if (queue := self._channels.get(key)) is None:
                 expected = self._accounts.get_sequence(*key)
-                queue = ChannelQueue(expected, expected, expected)
+                queue = ChannelQueue(expected, expected, expected, expected)
             queues[key] = queue
         return queues
 
     def _insert(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now: Instant) -> None:
+        # The newer transaction replaces those not yet in the lane (A18).
+        replaced = [each for each in list_conflicts(entry, queues) if each.stage is EntryStage.HELD]
+        # A bundle's predecessor can depend on what it replaces. Opening that gap first keeps the cycle parked.
+        while replaced and len(entry.channels) > 1:
+            self._drop(replaced.pop(), DropReason.REPLACED, entry.id)
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
         self.evm_index.add(entry.signed)
-        for conflict in self._queues.add(entry, queues, now.mono_ms):
-            if conflict.stage is EntryStage.HELD:  # The newer transaction replaces one not yet in the lane (A18).
-                self._drop(conflict, DropReason.REPLACED, entry.id)
+        self._queues.add(entry, queues, now.mono_ms)
+        for conflict in replaced:
+            self._drop(conflict, DropReason.REPLACED, entry.id)
         self._schedule(entry)
         for nonce in entry.nonces:
             self._reservations.update(nonce, entry.signed)
-        self._promote(entry.nonces[0][0], now)
+        for key in reversed(entry.channels):
+            self._promote(key, now)
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
@@ -517,12 +550,26 @@ class Mempool:
         return entry.signed.check(self._accounts, queues[entry.nonces[0][0]].next_sequence, reserved)
 
     def _make_room(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
-        """Evict parked transactions until a ready one fits, or return a rejection (O8)."""
+        """Evict parked transactions until a new one fits, or return a rejection (O8)."""
+        while follows_gap(entry, queues) and self._queues.unpaid.is_exceeded(entry):
+            if (gapped := self._queues.unpaid.find_evictable(entry)) is None:
+                detail = "follows a gap, and too many transactions wait behind gaps; send the earlier ones first"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
+            self._evict([gapped])
         while self._queues.is_full_for(entry):
             if not has_predecessors(entry, queues) or not (parked := self._queues.find_evictable(entry.nonces[0][0])):
                 return Rejection(Reason.QUEUE_FULL, "item", "the mempool is full; retry later")
             self._evict([parked])
         return None
+
+    def _enforce_gapped_quota(self) -> None:
+        """Evict the excess after a gap has opened in front of transactions that were admitted without one (O8)."""
+        while (gapped := self._queues.unpaid.find_evictable()) is not None:
+            self._evict([gapped])
+
+    def _is_pending(self, nonce: Nonce) -> bool:
+        queue = self._channels.get(nonce[0])
+        return queue is not None and nonce[1] in queue.slots
 
     def _make_entry(self, signed: ClientItem, now: Instant, is_gossiped: bool) -> MempoolEntry:
         delay_ms = 0
@@ -562,6 +609,11 @@ class Mempool:
 
     def _promote(self, key: ChannelKey, now: Instant) -> None:
         """Pass a channel's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
+        for entry in self._queues.filled:
+            if self._add_to_lane is None and entry.gossip_ms is not None and not entry.is_gossiped:
+                entry.gossip_ms = now.mono_ms
+                self._add_timer(self._by_time, entry.gossip_ms, entry)
+        self._queues.filled.clear()
         keys = [key]
         while keys:
             if (key := keys.pop()) in self._channels:
@@ -617,7 +669,7 @@ class Mempool:
                 continue
             if self._add_to_lane is None and self._drop_inadmissible(entry):
                 continue
-            if not entry.is_gossiped:
+            if not (entry.is_gossiped or entry.is_gapped):  # Peers would charge this node for a gapped one (O8).
                 items.append(entry.signed.item_bytes)
             entry.gossip_ms = now.mono_ms + max(now.mono_ms - entry.admitted_ms, self._parameters.gossip_delay_ms)
             if self._add_to_lane is None:

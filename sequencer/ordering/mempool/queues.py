@@ -1,20 +1,21 @@
 """The mempool's transactions, queued by sequence number (nonce) and limited by decoded size (A6, O6, O8).
 
 A channel is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
-admission window. The rest are *parked*. A transaction that uses nonces of several channels is in all their queues, and
-advances only when it can do so in each of them.
+admission window. The rest are *parked*, either because they wait for capacity or because they are gapped. A transaction
+that uses nonces of several channels is in all their queues, and advances only when it can do so in each of them.
 """
 
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count, takewhile
 from typing import Any
 
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
+from sequencer.ordering.mempool.unpaid import UnpaidQuotas
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -32,8 +33,8 @@ MAX_AGE_MS = 120_000
 """A transaction that is parked, or that validators ignore, is evicted at this age."""
 MAX_SUCCESSORS = 16
 """How far a sequence number may be ahead of the first one that is not ready."""
-MAX_EVM_SUCCESSORS = 64
-"""The same for paced transactions, counted from the first missing nonce. It equals geth's default."""
+MAX_EVM_SUCCESSORS = 1_024
+"""The same for paced transactions, counted from the first missing nonce. Scripts send hundreds in any order."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 
@@ -48,13 +49,17 @@ class ChannelQueue:
     """Every transaction below this sequence number has been passed to the lane."""
     first_unready: int
     """The lowest sequence number that is missing or waits for the window. Transactions from there on are parked."""
+    first_gapped: int
+    """The lowest sequence number that is missing or gapped."""
     slots: dict[int, list[MempoolEntry]] = field(default_factory=dict)
     """The transactions by sequence number, oldest first."""
 
     @property
     def first_missing(self) -> int:
         """The lowest sequence number that is neither executed nor present."""
-        return next(sequence for sequence in count(self.first_unready) if sequence not in self.slots)
+        return next(
+            sequence for sequence in count(max(self.first_unready, self.first_gapped)) if sequence not in self.slots
+        )
 
 
 def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
@@ -63,6 +68,19 @@ def has_predecessors(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQue
         if sequence > queues[key].first_unready:
             return False
     return True
+
+
+def follows_gap(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
+    """Return whether an earlier transaction of one of the entry's channels is missing or gapped."""
+    for key, sequence in entry.channels.items():  # noqa: SIM110 - as above
+        if sequence > queues[key].first_gapped:
+            return True
+    return False
+
+
+def list_conflicts(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> list[MempoolEntry]:
+    """Return the transactions that use one of a new entry's nonces."""
+    return list({each.id: each for key, number in entry.nonces for each in queues[key].slots.get(number, ())}.values())
 
 
 def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
@@ -103,15 +121,22 @@ class TransactionQueues:
         """Channels whose next parked transaction waits only for the admission window, in service order."""
         self.awaiting_decryption: dict[ChannelKey, None] = {}
         """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
-        self._gapped: OrderedDict[ChannelKey, None] = OrderedDict()
+        self._parked: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
+        self.unpaid = UnpaidQuotas()
+        self.filled: list[MempoolEntry] = []
+        """The transactions that have stopped being gapped. The caller empties this list."""
         self._bytes = PayerTotals()
         self._entries_by_budget: Counter[BudgetId] = Counter()
         self._bytes_by_budget: Counter[BudgetId] = Counter()
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
-        return {"mempool_entries": (len(self.entries), MAX_ENTRIES), "mempool_bytes": (self._bytes.total, MAX_BYTES)}
+        return {
+            "mempool_entries": (len(self.entries), MAX_ENTRIES),
+            "mempool_bytes": (self._bytes.total, MAX_BYTES),
+            **self.unpaid.get_bounds(),
+        }
 
     def check_limits(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> Rejection | None:
         """Return a rejection if a new entry exceeds a limit of its payer or of one of its channels."""
@@ -127,6 +152,9 @@ class TransactionQueues:
             if conflicts and sum(each.stage is not EntryStage.HELD for each in conflicts) >= MAX_TXS_PER_SEQUENCE:
                 detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
+            if entry.is_duplicate and not self.unpaid.has_room_for_duplicate(entry):
+                detail = "is already in use, and too many transactions compete with others; retry later"
+                return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             if entry.channels[key] > queue.first_unready:
                 limit = MAX_BYTES_TO_PARK
         if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
@@ -135,7 +163,7 @@ class TransactionQueues:
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
         lacks_gas = entry.pacer is not None and any(self._pacer.is_queued(each) for each in entry.signed.demands)
         lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
-        if (lacks_gas or lacks_decryption) and self.is_full_for(entry, self._get_waiting_share(entry, queues)):
+        if (lacks_gas or lacks_decryption) and self._exceeds_share(entry, self._get_waiting_share(entry, queues)):
             # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
             resource = "gas" if lacks_gas else "decryption"
             return Rejection(Reason.QUEUE_FULL, "item", f"too many transactions wait for {resource}; retry later")
@@ -156,38 +184,42 @@ class TransactionQueues:
     def _count(self, entry: MempoolEntry, sign: int) -> None:
         """Record that an entry has been added (`sign` is 1) or removed (-1)."""
         self._bytes.add(entry.payer, sign * entry.size)
+        if entry.is_gapped or entry.is_duplicate:
+            self.unpaid.count(entry, sign)
+            return
         for budget in {each.budget for each in entry.signed.demands} if entry.pacer is not None else ():
             self._entries_by_budget[budget] += sign
             self._bytes_by_budget[budget] += sign * entry.size
 
-    def is_full_for(self, entry: MempoolEntry, share: float = 1) -> bool:
-        """Return whether a new entry exceeds this share of a limit of the whole mempool."""
-        return len(self.entries) >= share * MAX_ENTRIES or self._bytes.total + entry.size > share * MAX_BYTES
+    def is_full_for(self, entry: MempoolEntry) -> bool:
+        """Return whether a new entry exceeds a limit of the whole mempool."""
+        return len(self.entries) >= MAX_ENTRIES or self._bytes.total + entry.size > MAX_BYTES
 
-    def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> list[MempoolEntry]:
-        """Add an entry to the queues of its channels, and return the older ones that use one of its nonces."""
+    def _exceeds_share(self, entry: MempoolEntry, share: float) -> bool:
+        """Return whether a new entry and the transactions that will pay exceed this share of one of those limits."""
+        size = self._bytes.total - self.unpaid.size + entry.size
+        return len(self.entries) - self.unpaid.entries >= share * MAX_ENTRIES or size > share * MAX_BYTES
+
+    def add(self, entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue], now_ms: int) -> None:
+        """Add an entry to the queues of its channels."""
         self.channels.update(queues)
         self.entries[entry.id] = entry
         self._count(entry, 1)
-        conflicts: dict[Digest, MempoolEntry] = {}
         for key, sequence in entry.nonces:
-            slot = queues[key].slots.setdefault(sequence, [])
-            for conflict in slot:
-                conflicts[conflict.id] = conflict
-            slot.append(entry)
+            queues[key].slots.setdefault(sequence, []).append(entry)
+        self._locate(entry)
         if (entry.stage is EntryStage.HELD and _may_wait(entry, queues)) or not has_predecessors(entry, queues):
             self._park(entry)
         else:
             self._rewind(entry)
             entry.enter_backlog(now_ms)
-        return list(conflicts.values())
 
     def remove(self, entry: MempoolEntry) -> list[tuple[Nonce, MempoolEntry | None]]:
         """Remove an entry, and return each of its nonces with the newest remaining entry that uses it."""
         del self.entries[entry.id]
         self._count(entry, -1)
         entry.leave_backlog()
-        remaining, gaps = [], []
+        remaining, gaps, emptied = [], [], []
         for key, sequence in entry.nonces:
             queue = self.channels[key]
             slot = queue.slots[sequence]
@@ -195,16 +227,65 @@ class TransactionQueues:
             remaining.append(((key, sequence), slot[-1] if slot else None))
             if not slot:
                 del queue.slots[sequence]
+                if sequence >= queue.next_sequence:
+                    emptied.append((key, sequence))
                 if queue.next_sequence <= sequence < queue.first_unready:
                     gaps.append((key, sequence))
         if gaps:
             self._open_gaps(gaps)
+        if emptied:
+            self._mark_gapped(emptied)
+        if entry.is_gapped:  # An older transaction with its nonce may have all its predecessors.
+            self._fill_gaps(entry.channels)
         for key in entry.channels:
             if not self.channels[key].slots:
                 del self.channels[key]
-                self._gapped.pop(key, None)
+                self._parked.pop(key, None)
                 self._stop_waiting(key)
         return remaining
+
+    def _locate(self, entry: MempoolEntry) -> None:
+        """Update which transactions are gapped, now that an entry has joined the queues or returned from the lane."""
+        if entry.stage is EntryStage.HELD and follows_gap(entry, self.channels):
+            self._set_gapped(entry, True)
+            self._mark_gapped(list(entry.channels.items()))
+        else:
+            self._fill_gaps(entry.channels)
+
+    def _set_gapped(self, entry: MempoolEntry, is_gapped: bool) -> None:
+        if entry.is_gapped != is_gapped:
+            self._count(entry, -1)
+            entry.is_gapped = is_gapped
+            self._count(entry, 1)
+            if not is_gapped:
+                self.filled.append(entry)
+
+    def _mark_gapped(self, gaps: list[Nonce]) -> None:
+        """Mark the transactions from these nonces onwards, and their successors, unless they are in the lane."""
+        while gaps:
+            key, first = gaps.pop()
+            queue = self.channels[key]
+            behind = range(max(first, queue.next_sequence), queue.first_gapped)
+            queue.first_gapped = min(queue.first_gapped, behind.start)
+            for sequence in behind:
+                for entry in queue.slots.get(sequence, ()):
+                    if entry.stage is EntryStage.HELD:
+                        self._set_gapped(entry, True)
+                        gaps += entry.channels.items()
+
+    def _fill_gaps(self, channels: Iterable[ChannelKey]) -> None:
+        """Unmark the transactions that now have all their predecessors, starting with those of these channels."""
+        keys = list(channels)
+        while keys:
+            queue = self.channels[key := keys.pop()]
+            while slot := queue.slots.get(queue.first_gapped):
+                if slot[-1].is_gapped and follows_gap(slot[-1], self.channels):
+                    break
+                for entry in slot:
+                    if entry.is_gapped:
+                        self._set_gapped(entry, False)
+                        keys += [other for other in entry.channels if other != key]
+                queue.first_gapped += 1
 
     def _stop_waiting(self, key: ChannelKey) -> None:
         self.throttled.pop(key, None)
@@ -228,7 +309,7 @@ class TransactionQueues:
         while gaps:
             key, first = gaps.pop()
             queue = self.channels[key]
-            self._gapped[key] = None
+            self._parked[key] = None
             parked = range(max(first, queue.next_sequence), queue.first_unready)
             if parked:
                 queue.first_unready, queue.first_held = parked.start, min(queue.first_held, parked.start)
@@ -282,6 +363,7 @@ class TransactionQueues:
     def requeue(self, entry: MempoolEntry) -> None:
         """Take back a transaction that the lane has ordered without effect."""
         entry.stage = EntryStage.HELD
+        self._locate(entry)
         self._rewind(entry)
         if _may_wait(entry, self.channels) or not has_predecessors(entry, self.channels):
             self._park(entry)
@@ -295,6 +377,8 @@ class TransactionQueues:
         queue.next_sequence = expected
         queue.first_held = max(queue.first_held, expected)
         queue.first_unready = max(queue.first_unready, expected)
+        queue.first_gapped = max(queue.first_gapped, expected)
+        self._fill_gaps((key,))
         return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
 
     def find_far_ahead(self, key: ChannelKey) -> list[MempoolEntry]:
@@ -326,13 +410,13 @@ class TransactionQueues:
 
     def find_evictable(self, spared: ChannelKey) -> MempoolEntry | None:
         """Return the last transaction of the oldest channel with a gap, trying the channel `spared` last."""
-        if spared in self._gapped:
-            self._gapped.move_to_end(spared)
-        while self._gapped:
-            key = next(iter(self._gapped))
+        if spared in self._parked:
+            self._parked.move_to_end(spared)
+        while self._parked:
+            key = next(iter(self._parked))
             queue = self.channels[key]
             entry = queue.slots[last := max(queue.slots)][-1]
             if entry.stage is EntryStage.HELD and last >= queue.first_unready + (not entry.is_paced):
                 return entry
-            del self._gapped[key]
+            del self._parked[key]
         return None

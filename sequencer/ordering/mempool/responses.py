@@ -57,8 +57,9 @@ class PendingResponses:
             if waiting is None:
                 continue
             for position in waiting.unbatched.pop(item_id, ()):
-                is_known = waiting.submissions[position].is_known
-                waiting.submissions[position] = SubmissionResult(SubmissionStatus.ACCEPTED, item_id, is_known=is_known)
+                held = waiting.submissions[position]
+                accepted = SubmissionResult(SubmissionStatus.ACCEPTED, item_id, None, 0, held.is_known, held.is_unpaid)
+                waiting.submissions[position] = accepted
             if not waiting.unbatched:
                 self._respond(request)
 

@@ -64,6 +64,10 @@ class MempoolEntry:
     """Whether it failed the last such recheck."""
     is_in_backlog: bool = False
     """Whether it counts towards that window, which it does unless it is parked or validators ignore it."""
+    is_gapped: bool = False
+    """Whether it waits for a predecessor that is missing or gapped, and so may never pay a fee."""
+    is_duplicate: bool = False
+    """Whether another transaction with one of its nonces was in the lane when it arrived."""
     ready_ms: int = 0
     """When it entered that backlog."""
     id: Digest = field(init=False)

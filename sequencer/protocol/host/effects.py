@@ -249,6 +249,8 @@ class SubmissionResult:
     """How long the client should wait before it retries after `QUEUE_FULL`."""
     is_known: bool = False
     """Whether the mempool already had the item."""
+    is_unpaid: bool = False
+    """Whether the item may add no fee, because it waits behind a gap or competes for a sequence number (O8)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -199,22 +199,24 @@ async def test_submit_returns_the_result_and_cleans_up_after_cancellation(nurser
     assert driver._pending == {}
 
 
-@pytest.mark.parametrize("rejection", [None, Rejection(Reason.MALFORMED, "item")])
-async def test_client_is_charged_for_a_check_only_if_the_item_is_rejected(
-    nursery: trio.Nursery, rejection: Rejection | None
+@pytest.mark.parametrize(
+    ("rejection", "is_unpaid"), [(None, False), (None, True), (Rejection(Reason.MALFORMED, "item"), False)]
+)
+async def test_O8_client_is_charged_for_a_check_only_if_the_item_may_not_pay(
+    nursery: trio.Nursery, rejection: Rejection | None, is_unpaid: bool
 ) -> None:
     def script(event: Event) -> list[Effect]:
         if isinstance(event, ItemsSubmitted):
             return [CheckItems(1, event.items)]
         status = SubmissionStatus.REJECTED if rejection else SubmissionStatus.ACCEPTED
-        return [RespondToSubmission(1, (SubmissionResult(status, bytes(32), rejection),))]
+        return [RespondToSubmission(1, (SubmissionResult(status, bytes(32), rejection, is_unpaid=is_unpaid),))]
 
     driver = make_driver(ScriptedCore(script), GatedStore(), RecordingSink())
     nursery.start_soon(driver.run)
     CURRENT_METER.set(meter := Mock())
     with patch("sequencer.node.http.cpu_budget.Stopwatch.read", return_value=2):
         await driver.submit([b"item"])
-    meter.charge.assert_called_once_with(2 if rejection else 0)
+    meter.charge.assert_called_once_with(2 if rejection or is_unpaid else 0)
 
 
 async def test_submission_above_the_pending_limit_is_rejected(nursery: trio.Nursery) -> None:

@@ -117,7 +117,7 @@ def test_O8_unfunded_stale_or_rewrapped_ethereum_transaction_is_not_worth_gossip
 
     def is_worth_gossiping(raw: bytes, *conditions: EvmCondition) -> bool:
         checked = check_evm_item(encode_evm_item([raw], conditions=conditions), cluster.genesis.item_rules)
-        return cluster.replicas[0].is_worth_gossiping(checked)
+        return cluster.replicas[0].is_worth_gossiping([checked])
 
     assert is_worth_gossiping(funded, always_true)
     assert not is_worth_gossiping(unfunded)

@@ -42,6 +42,14 @@ def submit_with_sequence_gaps(harness: FloodHarness) -> None:
                 harness.advance(20)
 
 
+def submit_large_with_sequence_gaps(harness: FloodHarness) -> None:
+    """Submit transactions close to the size limit that wait for number 0, which never arrives."""
+    for account in range(ACCOUNTS):
+        items = tuple(harness.make_item(account, channel, 1, LARGE_BUNDLE_OPERATIONS) for channel in range(2))
+        harness.victim.submit(account + 1, items)
+        harness.advance(20)
+
+
 def submit_faster_than_batching(harness: FloodHarness) -> None:
     """Repeat transactions faster than the victim seals batches. Each response waits until its batch is durable."""
     _isolate_victim(harness)  # The batch interval applies only while a batch is not finalized (rule L1).
@@ -50,20 +58,6 @@ def submit_faster_than_batching(harness: FloodHarness) -> None:
         harness.victim.submit(request + 1, (items[request % ACCOUNTS],))
         if request % 500 == 0:
             harness.advance(20)
-
-
-def submit_large_transactions(harness: FloodHarness) -> None:
-    """Isolate the victim, so that it finalizes nothing, and submit transactions close to the size limit."""
-    _isolate_victim(harness)
-    request = 0
-    for sequence in (1, 2, 0):  # Parked transactions fill the mempool, and number 0 releases them into the lane.
-        for account in range(ACCOUNTS):
-            for channel in range(CHANNELS):
-                request += 1
-                harness.victim.submit(
-                    request, (harness.make_item(account, channel, sequence, LARGE_BUNDLE_OPERATIONS),)
-                )
-            harness.advance(40)
 
 
 def gossip_burst(harness: FloodHarness) -> None:

@@ -58,9 +58,9 @@ FLOODS: dict[str, Flood] = {
     # This flood fills no table, because the victim stops fetching a lane once it has evidence of a fork (L6, X5).
     "forked_tips": Flood(data.propose_unknown_tips, (), data.ForkingLeader, FAST_VIEWS),
     "submission_burst": Flood(clients.submit_burst, ("submissions_checked",)),
-    "sequence_gaps": Flood(clients.submit_with_sequence_gaps, ("mempool_entries",)),
+    "sequence_gaps": Flood(clients.submit_with_sequence_gaps, ("gapped_entries",)),
+    "large_sequence_gaps": Flood(clients.submit_large_with_sequence_gaps, ("gapped_bytes",)),
     "waiting_requests": Flood(clients.submit_faster_than_batching, ("requests_waiting",), parameters=SLOW_LANE),
-    "large_transactions": Flood(clients.submit_large_transactions, ("mempool_bytes",)),
     "gossip_burst": Flood(clients.gossip_burst, ("gossip_checked",)),
 }
 
