@@ -101,3 +101,11 @@ def l1_anvil() -> Iterator[Anvil]:
         patch.setenv("PATH", TOOL_PATH)
         with run_l1_anvil() as running:
             yield running
+
+
+@pytest.fixture
+def no_retry_delays(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the L1 client repeat failed calls at once, and as often however slow the machine is."""
+    for name in ("MIN_RETRY_SECONDS", "MIN_RATE_LIMIT_SECONDS"):
+        monkeypatch.setattr(f"sequencer.sdk.bridge.l1.{name}", 0)
+    monkeypatch.setattr("sequencer.sdk.bridge.l1.MAX_CALL_SECONDS", float("inf"))

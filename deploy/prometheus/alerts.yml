@@ -72,3 +72,31 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has run out of file descriptors or memory."
+      - alert: SequencerInboxStuck
+        expr: sequencer_health_problem{problem="inbox_stuck"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} makes no progress on deposits and forced items; /health names the cause."
+      - alert: SequencerCheckpointsStuck
+        expr: sequencer_health_problem{problem="checkpoints_stuck"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} sees no new checkpoints on the L1, so withdrawals wait."
+      - alert: SequencerFreezeNear
+        expr: sequencer_health_problem{problem="freeze_near"} == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reports that anyone will soon be able to freeze the L1 contract for good."
+      - alert: SequencerBridgeStopped
+        expr: sequencer_health_problem{problem=~"bridge_frozen|l1_finality_violated"} == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} reports that the bridge has stopped: {{ $labels.problem }}."

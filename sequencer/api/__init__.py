@@ -8,4 +8,5 @@ errors, encoding     error codes, and strict conversion between JSON and structs
 openrpc, schemas     the OpenRPC document, which is generated from these types
 contracts            the Solidity contracts
 genesis_file, keys   the files that hold a genesis and private keys
+l1_urls              lists of L1 endpoints, and how to keep their secrets out of messages
 """

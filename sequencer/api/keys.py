@@ -24,6 +24,7 @@ MAX_PASSPHRASE_BYTES = 1_023
 SCRYPT_COST = 1 << 14
 """N in scrypt. With r = 8 and p = 5, it is OWASP's setting with the most memory that OpenSSL accepts in a key file."""
 _MAX_FILE_BYTES = 64 << 10
+_SECP256K1_ORDER = 0xFFFFFFFF_FFFFFFFF_FFFFFFFF_FFFFFFFE_BAAEDCE6_AF48A03B_BFD25E8C_D0364141
 
 
 class KeyFileError(LocalError):
@@ -126,6 +127,17 @@ def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "E
     if isinstance(key, EllipticCurvePrivateKey) and key.curve.name == key_type:
         return key.private_numbers().private_value.to_bytes(32)
     raise KeyFileError(path, f"expected a private key of the type {key_type} in PKCS#8 PEM format", "invalid_key")
+
+
+def read_hex_key(path: Path) -> bytes:
+    """Read the secp256k1 key of an Ethereum account from a file of 64 hex digits, or raise `KeyFileError`."""
+    try:
+        key = bytes.fromhex(_read_secret(path).decode().strip().removeprefix("0x"))
+        if len(key) == 32 and 0 < int.from_bytes(key) < _SECP256K1_ORDER:
+            return key
+    except ValueError:
+        pass
+    raise KeyFileError(path, "expected a secp256k1 private key as 64 hex digits", "invalid_key")
 
 
 def _read_secret(path: Path) -> bytes:

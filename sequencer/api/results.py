@@ -268,6 +268,10 @@ class L1ReaderStatus(Struct, frozen=True):
     """The number of the highest finalized L1 block that the node has seen."""
     finalized_count: U64 | None
     """The number of inbox entries in that block's state."""
+    error: str | None = None
+    """Why the latest poll failed, if it did."""
+    freezable_in_seconds: U64 | None = None
+    """The time until anyone can freeze the contract, as far as finalized blocks show. None if no entry waits (B9)."""
 
 
 class BridgeStatusResponse(Struct, frozen=True):

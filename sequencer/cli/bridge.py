@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
+from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -26,9 +27,10 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.evm import parse_address, parse_key
 from sequencer.cli.keyring import is_ethereum_address
-from sequencer.cli.light import Trust
+from sequencer.cli.light import Trust, get_state_directory
 from sequencer.cli.output import print_diagnostic, print_json, print_line
-from sequencer.protocol.errors import LocalError
+from sequencer.cli.payments import run_payment
+from sequencer.protocol.errors import LocalError, SequencerError
 
 if TYPE_CHECKING:
     from sequencer.protocol.results.claims import ClaimProof
@@ -39,7 +41,16 @@ DEVELOPMENT_CHAIN_ID = 31_337
 """The chain id of anvil and Hardhat, on which their first account has ether."""
 MAX_FILE_BYTES = 1 << 20
 
-L1Url = Annotated[str | None, Option("--l1", metavar="URL", help="Node of the L1. Defaults to the latest devnet's.")]
+L1Url = Annotated[
+    str | None,
+    Option(
+        "--l1",
+        metavar="URLS",
+        envvar="SEQUENCER_L1_URL",
+        show_envvar=True,
+        help="Comma-separated endpoints of the L1, each a URL, env:NAME or file:PATH. Defaults to the latest devnet's.",
+    ),
+]
 PrivateKey = Annotated[
     str | None,
     Option(
@@ -85,6 +96,8 @@ def deposit(
 
     async def run(bridge: Bridge) -> dict[str, object]:
         key = _choose_key(bridge, private_key)
+        if wait:
+            await bridge.check_trust()
         if to is None or is_ethereum_address(to):
             if not bridge.client.genesis.get_rollup_by_name(rollup).chain_id:
                 raise CommandError(f"--to: {rollup} needs an account such as alice, or an address of 64 hex digits")
@@ -96,7 +109,7 @@ def deposit(
             record = await bridge.deposit(key, rollup, wallet.accounts.get(to) or wallet.get_address(to), gwei)
         return await _follow_entry(bridge, record, wait)
 
-    _run(run, url, l1, genesis, as_json, trust)
+    _run(run, url, l1, genesis, as_json, trust, payment=("deposit", private_key, rollup, gwei, to))
 
 
 @app.command()
@@ -122,6 +135,7 @@ def withdraw(
     Without ROLLUP and AMOUNT, this only collects earlier withdrawals.
     """
     from sequencer.cli.wallet import open_wallet
+    from sequencer.protocol.ethereum.transaction import get_address
     from sequencer.sdk.bridge import L1Error
 
     if (rollup is None) != (amount is None):
@@ -138,6 +152,9 @@ def withdraw(
             wallet = await open_wallet(bridge.client, [owner] if owner else [], read_passphrase(passphrase_file))
             if owner is not None and owner not in wallet.accounts:
                 raise CommandError("--from: expected a key or a devnet account, not an address")
+            if collect and not await bridge.contract.l1.get_balance(get_address(key)):
+                problem = f"0x{get_address(key).hex()} has no ether to collect with on the L1"
+                raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
             height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount))
             print_diagnostic(f"withdrawn at height {height}; `bridge withdraw --to 0x{payee.hex()}` resumes from here")
@@ -151,7 +168,8 @@ def withdraw(
                 return {"status": "pending", "height": height}
         return _describe_payment(payee, await bridge.collect(key, payee))
 
-    _run(run, url, l1, genesis, as_json, trust)
+    gwei = amount and parse_gwei("AMOUNT", amount)
+    _run(run, url, l1, genesis, as_json, trust, payment=("withdraw", private_key, rollup, gwei, owner, to))
 
 
 @app.command()
@@ -180,10 +198,12 @@ def force(
     from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
     from sequencer.sdk.abi import parse_argument
 
+    content = source.encode() if source.startswith("0x") else read_file(Path(source), MAX_FILE_BYTES)
+
     async def read(bridge: Bridge) -> bytes:
         if source.startswith("0x"):
             return encode_evm_item([parse_argument("bytes", source)])
-        draft = from_json(parse_json(read_file(Path(source), MAX_FILE_BYTES), source), dict[str, Any])
+        draft = from_json(parse_json(content, source), dict[str, Any])
         if is_signed(draft):
             return read_item(draft, bridge.client.genesis)
         wallet = await open_wallet(bridge.client, keys or (), read_passphrase(passphrase_file))
@@ -191,10 +211,12 @@ def force(
         return wallet.sign(await wallet.complete(window | draft)).item_bytes
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        record = await bridge.force(_choose_key(bridge, private_key), await read(bridge))
-        return await _follow_entry(bridge, record, wait)
+        key = _choose_key(bridge, private_key)
+        if wait:
+            await bridge.check_trust()
+        return await _follow_entry(bridge, await bridge.force_once(key, "item", partial(read, bridge)), wait)
 
-    _run(run, url, l1, genesis, as_json, trust)
+    _run(run, url, l1, genesis, as_json, trust, payment=("force", private_key, content, keys))
 
 
 @app.command()
@@ -229,7 +251,7 @@ def freeze(
         receipt = await bridge.contract.freeze(_choose_key(bridge, private_key))
         return {"status": "frozen", "transaction": "0x" + receipt.transaction_hash.hex()}
 
-    _run(run, url, l1, genesis, as_json)
+    _run(run, url, l1, genesis, as_json, payment=("freeze", private_key))
 
 
 @app.command("exit")
@@ -261,7 +283,7 @@ def exit_(
             return _describe_payment(payee, await collect_claims(bridge.contract, key, payee, source))
         return _describe_payment(payee, await bridge.collect(key, payee))
 
-    _run(run, url, l1, genesis or (home and home / "genesis.bin"), as_json)
+    _run(run, url, l1, genesis or (home and home / "genesis.bin"), as_json, payment=("exit", private_key, to))
 
 
 async def _read_home_claims(home: Path, epoch: int, payee: bytes) -> Sequence[ClaimProof]:
@@ -311,7 +333,12 @@ def status(l1: L1Url = None, genesis: GenesisFile = None, url: RpcUrl = None, as
 
 @app.command()
 def relay(
-    interval: Annotated[float, Option(metavar="SECONDS", min=0.05, help="Time between polls.")] = 2.0,
+    interval: Annotated[float, Option(metavar="SECONDS", min=0.05, help="Time between polls.")] = 6.0,
+    max_fee: Annotated[float, Option(metavar="GWEI", help="The most to pay per gas while the freeze is far off.")] = 50,
+    urgent_max_fee: Annotated[
+        float | None,
+        Option(metavar="GWEI", help="The cap at three quarters of the freeze delay (default 10 times --max-fee)."),
+    ] = None,
     private_key: PrivateKey = None,
     l1: L1Url = None,
     genesis: GenesisFile = None,
@@ -320,16 +347,19 @@ def relay(
 ) -> None:
     """Post each epoch's checkpoint to the contract until Ctrl-C.
 
-    Anyone can relay, and several relayers can run at once. Use a key that sends no other transactions.
+    Anyone can relay, and several relayers can run at once. Use a key that sends no other transactions. The fee
+    cap starts to rise once an inbox entry has waited for a quarter of the freeze delay.
     """
-    from sequencer.sdk.bridge import Relayer
+    from sequencer.sdk.bridge import FeeBudget, Relayer
     from sequencer.sdk.bridge.relayer import describe_report
+
+    budget = FeeBudget(max_fee, 10 * max_fee if urgent_max_fee is None else urgent_max_fee)
 
     def show(event: Mapping[str, object]) -> None:
         print_json(event) if as_json else print_line(str(event["message"]))
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        relayer = Relayer.for_client(bridge.contract, _choose_key(bridge, private_key), bridge.client)
+        relayer = Relayer.for_client(bridge.contract, _choose_key(bridge, private_key), bridge.client, budget=budget)
         await relayer.run(lambda report: show(describe_report(report)), interval)
 
     with suppress(KeyboardInterrupt):
@@ -366,10 +396,12 @@ async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> 
     print_diagnostic(f"queued as inbox entry {record.position}; it runs once its L1 block is finalized")
     try:
         receipt = await bridge.wait_for_entry(record, seconds)
-    except DroppedError:
-        raise
+    except DroppedError as error:
+        return {"status": "aborted", **result, "reason": "", "message": str(error)}
     except NotFinalError:
         return {"status": "pending", **result}
+    except SequencerError as error:  # The entry is paid for and will run, even if its outcome cannot be verified.
+        return {"status": "pending", **result, "message": str(error)}
     status = "committed" if receipt.status is Status.COMMIT else "aborted"
     return {"status": status, **result, "height": receipt.height, "reason": receipt.reason}
 
@@ -395,13 +427,19 @@ def _run(
     genesis_file: Path | None,
     as_json: bool,
     trust: str | None = None,
+    payment: tuple[object, ...] = (),
 ) -> None:
-    """Run `action` and print its result. With a genesis file or a devnet, no node has to answer."""
+    """Run `action` and print its result. With a genesis file or a devnet, no node has to answer.
+
+    `payment` has the name and the arguments of a command that pays. A command with the same ones repeats it.
+    """
     import trio
 
     from sequencer.api.genesis_file import read_genesis
+    from sequencer.api.l1_urls import resolve_urls
+    from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light import TrustedEpoch
-    from sequencer.sdk.bridge import Bridge, L1Client
+    from sequencer.sdk.bridge import Bridge, L1Client, PaymentJournal
     from sequencer.sdk.client import Client
 
     ready: dict[str, Any] = find_devnet()
@@ -412,13 +450,25 @@ def _run(
     if l1_url is None:
         raise CommandError("pass --l1 URL, or start a network with `sequencer devnet --l1 anvil`")
 
+    try:
+        l1_urls = resolve_urls(l1_url)
+    except LocalError as error:
+        raise CommandError(f"--l1: {error}") from None
+    urls, start = nodes if is_devnet else resolve_url(url), TrustedEpoch.parse(trust) if trust else None
     genesis = read_genesis(genesis_file) if genesis_file else None
 
-    async def run() -> Mapping[str, object]:
-        urls, start = nodes if is_devnet else resolve_url(url), TrustedEpoch.parse(trust) if trust else None
-        async with Client(urls, genesis, trust=start) as client, L1Client(l1_url) as l1:
+    async def fetch_genesis() -> Genesis:
+        async with Client(urls) as client:
+            return await client.fetch_genesis()
+
+    async def run(journal: PaymentJournal | None) -> Mapping[str, object]:
+        async with Client(urls, genesis, trust=start) as client, L1Client(l1_urls) as l1:
             if genesis is None:
                 await client.fetch_genesis()
-            return await action(await Bridge.connect(client, l1))
+            return await action(await Bridge.connect(client, l1, journal))
 
-    print_outcome(trio.run(run), as_json)
+    if not payment:
+        return print_outcome(trio.run(run, None), as_json)
+    known = genesis or trio.run(fetch_genesis)
+    path = get_state_directory(known).with_name("payments") / f"{sha256(repr(payment).encode()).hexdigest()}.json"
+    return run_payment(path, run, as_json)

@@ -13,6 +13,7 @@ import typer
 from typer import Option
 from typer.core import TyperCommand
 
+from sequencer.api.l1_urls import redact_urls
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
 
@@ -111,6 +112,8 @@ class ExitCode(enum.IntEnum):
     """The command found an aborted bundle, an invalid proof or a violated invariant."""
     ERROR = 2
     """The command could not run."""
+    INCOMPLETE = 3
+    """The command has sent a payment, but could not finish. Repeating it continues without paying again."""
 
 
 class CommandError(LocalError):
@@ -134,7 +137,7 @@ def run_guarded(command: Callable[[], None], *, as_json: bool) -> int:
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             return ExitCode.ERROR
         if isinstance(cause, typer.TyperException):
-            cause = CommandError(f"{' '.join(cause.format_message().split())} (see --help)")
+            cause = CommandError(f"{redact_urls(' '.join(cause.format_message().split()))} (see --help)")
         if not isinstance(cause, SequencerError | OSError | KeyboardInterrupt):
             raise
         message = _format_error(cause)

@@ -137,10 +137,11 @@ def set_value(
 
     Comments are preserved. The change takes effect when the node next starts.
     """
+    from sequencer.api.l1_urls import redact_urls
     from sequencer.node.home.home import change_setting
 
     change_setting(home, setting, value, _check_behaviours)
-    print_result({setting: value}, as_json)
+    print_result({setting: redact_urls(value)}, as_json)
 
 
 @config_app.command()

@@ -8,5 +8,5 @@ http       an HTTP and JSON-RPC server that knows nothing of the chain
 rpc        the node's API on that server
 executor   the parts that only an executor with an execution client runs
 
-The other modules read the L1, handle signals and report health, logs and metrics.
+`bridge` connects to the L1. The other modules handle signals and report health, logs and metrics.
 """

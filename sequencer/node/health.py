@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 import trio
@@ -43,6 +43,10 @@ class Problem(enum.StrEnum):
     CATCHING_UP = enum.auto()
     EXECUTION_LAGGING = enum.auto()
     CERTIFICATES_LAGGING = enum.auto()
+    INBOX_STUCK = enum.auto()
+    CHECKPOINTS_STUCK = enum.auto()
+    FREEZE_NEAR = enum.auto()
+    BRIDGE_FROZEN = enum.auto()
 
 
 class _Sample(NamedTuple):
@@ -62,12 +66,14 @@ class HealthMonitor(Collector):
         max_lag_seconds: float,
         observe: Callable[[], tuple[ReplicaStatistics, Height]],
         log: FilteringBoundLogger,
+        check_bridge: Callable[[], Iterable[tuple[Problem, str]]] = tuple,
     ) -> None:
         """`observe` returns the replica's statistics and the highest height that is executed and stored."""
         self._get_membership = get_membership
         self._window = max_lag_seconds + (genesis.parameters.idle_ms + genesis.parameters.commitment_interval_ms) / 1000
         self._observe = observe
         self._log = log
+        self._check_bridge = check_bridge
         statistics, stored = observe()
         self._samples = deque(
             [_Sample(trio.current_time(), statistics.finalized_height, stored, statistics.checkpoint_height)]
@@ -109,7 +115,7 @@ class HealthMonitor(Collector):
         """Return a description of each current problem by its code. The result is empty if the node is healthy."""
         statistics, stored = self._observe()
         found = (*_check_duties(statistics), *self._check_peers(statistics), *self._check_progress(statistics, stored))
-        return {problem.value: description for problem, description in found}
+        return {problem.value: description for problem, description in (*found, *self._check_bridge())}
 
     def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
         membership = self._get_membership()

@@ -28,6 +28,7 @@ from p2p.errors import ListenError
 from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.execution.engine.commitments import matches_commitment
+from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.client_services import check_client, run_client_services
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
@@ -37,7 +38,6 @@ from sequencer.node.home.identity import check_validator_keys, find_executor_ide
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.http.config import RpcConfig
-from sequencer.node.l1_reader import L1Reader
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
 from sequencer.node.peers.follower_server import FollowerServer
@@ -226,20 +226,16 @@ async def _run_services(
     )
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
+    bridge = BridgeService(home, replica, store, registry, log)
     health = HealthMonitor(
         genesis,
         lambda: replica.membership,
         config.health.max_lag_seconds,
         lambda: (replica.get_statistics(), publisher.height),
         log,
+        bridge.check_health,
     )
     registry.register(health)
-    l1_reader = None
-    if genesis.l1 is not None and config.l1.url:
-        l1_reader = L1Reader(genesis.l1, replica.inbox, log)
-        registry.register(l1_reader)
-    elif genesis.l1 is not None and home.keys.is_validator:
-        log.warning("l1_not_configured", remedy="set l1.url, or this validator cannot sign deposits and forced items")
     backend = NodeBackend(
         config.name,
         genesis,
@@ -251,7 +247,7 @@ async def _run_services(
         durability=config.storage.durability,
         executes=None if identity is None else identity.rollup,
         accounts=home.accounts,
-        l1_reader=l1_reader,
+        l1_reader=bridge.reader,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         locate=directory.locate,
         get_peer_name=router.get_name,
@@ -272,11 +268,10 @@ async def _run_services(
             driver.run,
             partial(_log_disputes, genesis, replica, publisher),
             health.run,
+            partial(bridge.run, driver.event_queue.put_nowait),
             partial(_maintain_store, store, log),
         ):
             nursery.start_soon(task)
-        if l1_reader is not None:
-            nursery.start_soon(l1_reader.run, config.l1.url, config.l1.poll_seconds, driver.event_queue.put_nowait)
         url = f"http://{replace(rpc.listen, port=rpc_port)}"
         addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)

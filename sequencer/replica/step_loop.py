@@ -68,6 +68,7 @@ class StepLoop:
                 epoch.accuser.poll(now)
             if lag <= epoch.config.genesis.parameters.max_delivery_lag:
                 services.inbox.poll(None if epoch.guard.keys is None else epoch.guard.keys.signer, now)
+            services.mempool.pause_evm(services.inbox.is_lagging)
             self._collect(services.inbox.effects, effects)
         else:
             epoch.guard.stop_signing_on_alarm()

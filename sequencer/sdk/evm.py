@@ -597,12 +597,16 @@ class EvmClient(AsyncResource):
 
     async def withdraw(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Outcome:
         """Withdraw ether to an L1 address, by default the sender's. It is payable once the epoch is anchored (B6)."""
+        return await self.transact(await self.make_withdrawal(rollup, gwei, key=key, payee=payee))
+
+    async def make_withdrawal(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Call:
+        """Return the call that `withdraw` sends."""
         if not self.client.genesis.l1 or self.get_rollup(rollup).executors:
             raise LocalError("rollup: ether can be withdrawn only from an embedded rollup in a network with an L1")
         if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":
             raise LocalError("rollup: its genesis lacks the Withdrawals contract")
         data = encode_call("withdraw(address)", payee or get_address(key))
-        return await self.transact(Call(rollup, WITHDRAWALS_ADDRESS, data, key=key, value=gwei * WEI_PER_GWEI))
+        return Call(rollup, WITHDRAWALS_ADDRESS, data, key=key, value=gwei * WEI_PER_GWEI)
 
     async def deploy(self, rollup: str | int, initcode: bytes, *, key: bytes, salt: bytes | None = None) -> bytes:
         """Create a contract and return its address. With a 32-byte `salt`, the address is the same on every rollup."""

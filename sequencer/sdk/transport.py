@@ -186,14 +186,15 @@ class Connection(AsyncResource):
 class Endpoint(RpcCaller):
     """A pool of keep-alive connections to one node. Calls may run concurrently."""
 
-    def __init__(self, url: str, max_response_bytes: int = MAX_RESPONSE_BYTES) -> None:
+    def __init__(self, url: str, max_response_bytes: int = MAX_RESPONSE_BYTES, *, name: str | None = None) -> None:
         """Take a URL such as `http://[::1]:8600` or `https://example.org/prefix`. `ws` and `wss` are synonyms.
 
+        With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
-        self._base, self._query = base.rstrip("/") + "/", separator + query
-        self.url = re.sub(r"//[^/]*@", "//", self._base, count=1)
+        self._base, self._query = base if name else base.rstrip("/") + "/", separator + query
+        self.url = name or re.sub(r"//[^/]*@", "//", self._base, count=1)
         """The URL for messages. It omits the credentials and the query, which may be secret."""
         self._max_response_bytes = max_response_bytes
         self._next_id = 0

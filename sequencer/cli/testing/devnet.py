@@ -195,7 +195,7 @@ def devnet(
             state = directory / STATE_FILE if home else None
             with open_l1(config.l1, key, state, DEFAULT_PORT if port is None else None) as access:
                 network = network and trio.run(settle_devnet, network, access, freeze_delay)
-                return run(network, replace(options, l1_url=access.url), access)
+                return run(network, replace(options, l1_url=access.provider_url), access)
 
         def run(network: NetworkSpec | None, options: RunOptions, access: L1Access | None) -> None:
             homes = resume(directory, options) if network is None else create(directory, config, options, network)

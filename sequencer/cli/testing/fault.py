@@ -86,6 +86,45 @@ def disk_errors(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = Fa
     _run("disk_errors", ready_file, as_json, node=node)
 
 
+@app.command(context_settings=_NUMERIC)
+def l1_errors(fraction: float, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Make the L1 provider throttle a fraction (0 to 1) of all calls."""
+    _run("l1_errors", ready_file, as_json, fraction=fraction)
+
+
+@app.command(context_settings=_NUMERIC)
+def l1_log_limit(blocks: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Limit the blocks in one log query of the L1 provider. 0 removes the limit."""
+    _run("l1_log_limit", ready_file, as_json, blocks=blocks)
+
+
+@app.command(context_settings=_NUMERIC)
+def l1_loss(
+    fraction: float,
+    only: Annotated[str | None, Option(metavar="METHOD", help="Affect only this JSON-RPC method.")] = None,
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Make the L1 provider lose the responses to a fraction (0 to 1) of the calls."""
+    _run("l1_loss", ready_file, as_json, fraction=fraction, only=only)
+
+
+@app.command(context_settings=_NUMERIC)
+def l1_lag(blocks: int, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Make half of the L1 provider's answers this many blocks old."""
+    _run("l1_lag", ready_file, as_json, blocks=blocks)
+
+
+@app.command()
+def l1_outage(
+    end: Annotated[bool, Option("--end", help="End the outage.")] = False,
+    ready_file: ReadyFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Make the L1 provider fail every call."""
+    _run("l1_outage", ready_file, as_json, is_down=not end)
+
+
 @app.command()
 def heal(ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Remove all faults and restart dead nodes."""

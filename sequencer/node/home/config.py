@@ -15,6 +15,7 @@ from msgspec import Meta
 
 from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
+from sequencer.api.l1_urls import split_urls
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
 from sequencer.protocol.errors import LocalError
@@ -143,19 +144,43 @@ class ExecutionConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class L1ReaderConfig:
-    """The `[l1]` table (B4)."""
+class L1Settings:
+    """The `[l1]` table (B2, B4)."""
 
-    url: str = ""
-    """The Ethereum JSON-RPC endpoint from which a validator reads deposits and forced items, if the genesis names an
-    L1. The validator trusts it, so each operator should run their own. Other nodes need none.
+    url: str = field(default="", repr=False)
+    """The Ethereum JSON-RPC endpoints from which a validator reads deposits and forced items, if the genesis names an
+    L1. Separate several with commas; the node moves to the next when one fails. "env:NAME" and "file:PATH" take them
+    from an environment variable or a file. The validator trusts each of them. Other nodes need none.
     """
-    poll_seconds: Annotated[float, Meta(ge=0.05, le=600)] = 1.0
+    poll_seconds: Annotated[float, Meta(ge=0.05, le=600)] = 6.0
     """The interval at which the node asks for the latest finalized block."""
+    max_inbox_delay_seconds: Annotated[float, Meta(ge=1, le=10**7)] = 60.0
+    """How long the L1 may be unreadable, or finalized entries may make no progress, before the node is unhealthy."""
+    max_checkpoint_delay_seconds: Annotated[float, Meta(ge=1, le=10**7)] = 3_600.0
+    """How long an epoch may lack a finalized checkpoint before the node is unhealthy. A third of the contract's freeze
+    delay applies if that is shorter.
+    """
+    relayer_key_file: str = ""
+    """A file, relative to the home, with the hex key of an L1 account that pays for checkpoints and sends nothing else.
+    If this is set, the node relays checkpoints.
+    """
+    max_fee_gwei: Annotated[float, Meta(ge=1e-9, le=10**9)] = 50.0
+    """The most that the relayer pays per gas until a quarter of the freeze delay has passed."""
+    urgent_max_fee_gwei: Annotated[float, Meta(ge=1e-9, le=10**9)] = 500.0
+    """The cap to which that rises by three quarters of the freeze delay."""
+    turn_seconds: Annotated[float, Meta(ge=0, le=86_400)] = 120.0
+    """The time that each validator has to post a checkpoint before the next one does. All should use the same."""
 
     def __post_init__(self) -> None:
-        if self.url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.url):
-            raise ValueError('url: expected an empty string or a URL such as "http://127.0.0.1:8545"')
+        try:
+            if self.url:
+                split_urls(self.url)
+        except LocalError as error:
+            raise ValueError(f"url: {error}") from None
+        if self.relayer_key_file and not self.url:
+            raise ValueError("relayer_key_file: a relayer needs l1.url")
+        if self.urgent_max_fee_gwei < self.max_fee_gwei:
+            raise ValueError("urgent_max_fee_gwei: must be at least max_fee_gwei")
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +223,7 @@ class NodeConfig:
     """Settings that only a validator accepts."""
     executor: ExecutionConfig = field(default_factory=ExecutionConfig, metadata={"role": "executor"})
     """Settings that only an executor accepts."""
-    l1: L1ReaderConfig = field(default_factory=L1ReaderConfig)
+    l1: L1Settings = field(default_factory=L1Settings)
     """The connection to the L1, on which the network settles."""
     log: LogConfig = field(default_factory=LogConfig)
     """The event log, events.jsonl."""

@@ -21,6 +21,7 @@ import msgspec
 import tomlkit
 
 from p2p.addresses import HostPort
+from sequencer.api.l1_urls import redact_urls
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.protocol.errors import LocalError
 
@@ -87,7 +88,7 @@ def _parse_toml(data: bytes) -> dict[str, object]:
     except tomllib.TOMLDecodeError as error:
         position = re.search(r"at line (\d+), column \d+\)$", str(error))
         number = int(position[1]) if position else text.rstrip().count("\n") + 1
-        line = text.split("\n")[number - 1].strip()
+        line = redact_urls(text.split("\n")[number - 1].strip())
         raise ConfigError(f"line {number}", f"invalid TOML in {line[:80]!r}: {error}") from None
     except (ValueError, RecursionError):
         raise ConfigError("syntax", "a number is too long or a value is nested too deeply") from None

@@ -6,6 +6,7 @@ the machine of a developer who visits it.
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping, Sequence
 from functools import partial
 
@@ -38,9 +39,12 @@ class JsonRpcServer:
         self._guard = RequestGuard(config)
         self._metrics = RpcMetrics(CollectorRegistry())
 
-    async def start(self, nursery: trio.Nursery) -> str:
-        """Serve until `nursery` is cancelled. Return the base URL, which has no path."""
-        listeners = await open_listeners(self._config.listen, LISTEN_BACKLOG)
+    async def start(self, nursery: trio.Nursery, listener: socket.socket | None = None) -> str:
+        """Serve until `nursery` is cancelled, on `listener` if it is given. Return the base URL, which has no path."""
+        if listener is None:
+            listeners = await open_listeners(self._config.listen, LISTEN_BACKLOG)
+        else:
+            listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(listener))]
         connections = ConnectionManager(self._serve, self._guard, self._config.limits, self._metrics)
         nursery.start_soon(serve_listeners, connections.handle, listeners, self._metrics.accept_failures.inc)
         return f"http://{HostPort(self._config.listen.host, listeners[0].socket.getsockname()[1])}"
@@ -58,11 +62,17 @@ class JsonRpcServer:
         await self._router(scope, receive, send)
 
     async def _handle_rpc(self, invoke: Invoke, request: Request) -> Response:
-        body = b""
         with trio.fail_after(self._config.limits.max_idle_seconds):
-            async for chunk in request.stream():
-                body += chunk
-                if len(body) > MAX_BODY_BYTES:
-                    raise HttpError(413, f"body: must have at most {MAX_BODY_BYTES} bytes")
+            body = await read_body(request, MAX_BODY_BYTES)
         reply = await JsonRpc(self._config.limits, self._metrics).respond(body, invoke)
         return Response(status_code=204) if reply is None else Response(reply, media_type="application/json")
+
+
+async def read_body(request: Request, max_bytes: int) -> bytes:
+    """Return a request's body, or raise `HttpError` if it is too large."""
+    body = b""
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > max_bytes:
+            raise HttpError(413, f"body: must have at most {max_bytes} bytes")
+    return body

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from sequencer.execution.atomicity.audit import Dispute
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
-    from sequencer.node.l1_reader import L1Reader
+    from sequencer.node.bridge.reader import L1Reader
     from sequencer.node.store.block_reader import BlockReader, TransactionRow
     from sequencer.ordering.consensus.vote_history import ViewVotes
     from sequencer.protocol.chain.commitment import CommitmentCertificate

@@ -55,6 +55,8 @@ class GasPacer:
     def __init__(self, committee_size: int, state: GasState) -> None:
         self.committee_size, self.state = committee_size, state
         self.queues: defaultdict[BudgetId, BudgetQueue] = defaultdict(BudgetQueue)
+        self.is_paused = False
+        """Whether no transaction may enter the backlog, because the L1 inbox needs the execution time (B4)."""
 
     def add_backlog(self, demands: Iterable[GasDemand], sign: int) -> None:
         """Record that an item has entered the backlog (`sign` is 1) or left it (-1)."""
@@ -78,6 +80,8 @@ class GasPacer:
 
     def has_room(self, budget: BudgetId) -> bool:
         """Return whether another transaction may enter the backlog. It may exceed the share, so large ones fit too."""
+        if self.is_paused:
+            return False
         queue = self.queues[budget]
         possible = PRIOR_GAS + queue.recently_possible
         used = min(possible, PRIOR_GAS + SAFETY_FACTOR * queue.recently_used)

@@ -359,6 +359,10 @@ class Mempool:
         self._enforce_gapped_quota()
         self._gossip_if_left_out(bool(own_delivered), now)
 
+    def pause_evm(self, is_paused: bool) -> None:
+        """Hold back Ethereum transactions outside the backlog, or release them after the next block (B4)."""
+        self._pacer.is_paused = is_paused
+
     def _serve_paced(self, now: Instant) -> None:
         """Give the channels that wait for a pacer their turns."""
         self._pacer.serve(lambda key: self._promote(key, now), self._decryption_pacer.admits)

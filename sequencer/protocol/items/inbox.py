@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 import struct
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated, NamedTuple, TypeAlias
 
@@ -174,7 +174,7 @@ def extend_inbox_hash(inbox_hash: Digest, entries: Iterable[bytes]) -> Digest:
 
 @dataclass(frozen=True)
 class Segment:
-    """Consecutive entries of one L1 block."""
+    """Consecutive entries of the inbox."""
 
     first_index: int
     previous_hash: Digest
@@ -192,8 +192,8 @@ class Segment:
         return extend_inbox_hash(self.previous_hash, self.entries)
 
     def compute_signing_bytes(self, chain_id: Digest, epoch: Epoch) -> bytes:
-        """Return the bytes that a validator of `epoch` signs. The hash covers all entries up to the last one."""
-        return compute_signing_bytes(chain_id, epoch, SignatureKind.INBOX_SEGMENT, self.first_index, self.inbox_hash)
+        """Return the bytes that a validator of `epoch` signs. They hold for every segment with the same end."""
+        return compute_signing_bytes(chain_id, epoch, SignatureKind.INBOX_SEGMENT, self.end_index, self.inbox_hash)
 
 
 def _fits_segment(entries: tuple[bytes, ...]) -> bool:
@@ -219,11 +219,21 @@ def cut_segments(block: Segment) -> Iterator[Segment]:
         start, previous_hash = end, segment.inbox_hash
 
 
+def join_segments(segments: Iterable[Segment]) -> Iterator[Segment]:
+    """Yield the first of consecutive segments, then the first two as one, and so on while the result fits an item."""
+    joined = None
+    for segment in segments:
+        joined = segment if joined is None else replace(joined, entries=joined.entries + segment.entries)
+        if not _fits_segment(joined.entries):
+            return
+        yield joined
+
+
 class SegmentVote(WireStruct, frozen=True):
     """One validator's signature on a segment. The signer is the peer that sent it."""
 
     epoch: Epoch
-    first_index: U64
+    end_index: U64
     inbox_hash: Digest
     signature: Signature
 

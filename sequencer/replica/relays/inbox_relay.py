@@ -1,8 +1,9 @@
 """Bring the finalized entries of the L1 inbox into the log (B4, B7).
 
 Each validator reads the L1 by itself, cuts the entries into the same segments and broadcasts its signatures on them.
-A quorum's signatures on the next segment make an INBOX item, which validators take turns to put in their lanes. The
-signatures need no record in the vote log, because execution admits only one segment at each index.
+A signature covers the whole inbox up to the end of its segment, so a quorum's votes on a later segment also certify
+the ones before it. One INBOX item therefore joins as many segments as fit, and validators take turns to put it in their
+lanes. The signatures need no record in the vote log, because execution admits only one segment at each index.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from sequencer.ordering.mempool.mempool import AddToLane
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
-from sequencer.protocol.items.inbox import Segment, SegmentVote, cut_segments, encode_inbox_item
+from sequencer.protocol.items.inbox import Segment, SegmentVote, cut_segments, encode_inbox_item, join_segments
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 from sequencer.protocol.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
@@ -48,10 +49,12 @@ class InboxRelay:
         self._segments: deque[Segment] = deque()
         """Consecutive segments that continue the executed inbox."""
         self._votes: dict[ValidatorIndex, dict[int, SegmentVote]] = {}
-        """The latest votes of each validator, including this one, by first index."""
-        self._verified: dict[ValidatorIndex, bytes] = {}
-        """The valid signatures on the first segment."""
+        """The latest votes of each validator, including this one, by end index."""
+        self._verified: dict[int, dict[ValidatorIndex, bytes]] = {}
+        """The valid signatures on the segments, by end index."""
         self._candidate: InclusionCandidate | None = None
+        self.is_lagging = False
+        """Whether the next item is certified and more entries wait behind it, so that EVM items must yield (B4)."""
         self._height: Height = 0
         self._is_changed = False
         self.halt_reason: str | None = None
@@ -65,9 +68,21 @@ class InboxRelay:
         return self._executed if last is None else InboxPosition(last.end_index, last.inbox_hash)
 
     @property
-    def has_room(self) -> bool:
-        """Whether `on_entries` would accept another segment."""
-        return len(self._segments) < MAX_SEGMENTS and self.halt_reason is None
+    def executed_count(self) -> int:
+        """The number of entries that this node has executed."""
+        return self._executed.entry_count
+
+    @property
+    def room(self) -> int:
+        """The number of further segments that `on_entries` would accept."""
+        return MAX_SEGMENTS - len(self._segments) if self.halt_reason is None else 0
+
+    def list_missing_signers(self) -> list[str]:
+        """Return the names of the validators whose votes the next segment lacks, or nothing if a quorum has signed."""
+        signers = self._verified.get(self._segments[0].end_index, {}) if self._segments else {}
+        if self._candidate is not None or self._own_index is None:
+            return []
+        return [each.name for index, each in enumerate(self._committee.validators) if index not in signers]
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
@@ -81,13 +96,14 @@ class InboxRelay:
         if committee.epoch != self._committee.epoch:
             self._votes, self._verified, self._candidate = {}, {}, None
         self._committee, self._own_index, self._is_changed = committee, own_index, True
+        self.is_lagging &= own_index is not None
         self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
 
     def on_entries(self, block: Segment) -> None:
         """Store the segments of a finalized L1 block that continue `position`, as far as there is room."""
         for segment in cut_segments(block):
             count, inbox_hash = self.position
-            if not self.has_room or segment.first_index > count:
+            if not self.room or segment.first_index > count:
                 return
             if segment.first_index == count and segment.previous_hash == inbox_hash:
                 self._segments.append(segment)
@@ -99,22 +115,23 @@ class InboxRelay:
         """Stop signing and including segments until the node restarts. Ordering continues (B7)."""
         self.halt_reason = self.halt_reason or reason
         self._segments.clear()
+        self.is_lagging = False
         self._votes, self._verified, self._candidate = {}, {}, None
 
     def on_vote(self, peer: ValidatorIndex, vote: SegmentVote) -> bool:
-        """Store a vote of the authenticated `peer`, and return whether it concerns the next segment.
+        """Store a vote of the authenticated `peer`, and return whether it concerns a segment that this node holds.
 
         An honest peer has executed all but the `MAX_SEGMENTS` latest segments that it signed, so older votes can go.
         """
-        if vote.first_index < self._executed.entry_count or self.halt_reason is not None:
+        if vote.end_index <= self._executed.entry_count or self.halt_reason is not None:
             return False
         votes = self._votes.setdefault(peer, {})
-        votes.setdefault(vote.first_index, vote)
+        votes.setdefault(vote.end_index, vote)
         if len(votes) > MAX_SEGMENTS:
             del votes[min(votes)]
-        is_next = bool(self._segments) and vote.first_index == self._executed.entry_count
-        self._is_changed |= is_next
-        return is_next
+        is_held = vote.end_index <= self.position.entry_count
+        self._is_changed |= is_held
+        return is_held
 
     def on_executed(self, height: Height, executed: tuple[int, Digest]) -> None:
         """Discard what the log now contains, and halt if it contradicts this node's view of the L1."""
@@ -123,14 +140,16 @@ class InboxRelay:
         if previous == self._executed:
             return
         count, inbox_hash = executed
-        self._verified, self._candidate = {}, None
+        self._verified = {end: signatures for end, signatures in self._verified.items() if end > count}
+        self._candidate = None
         for votes in self._votes.values():
-            for first_index in [each for each in votes if each < count]:
-                del votes[first_index]
+            for end_index in [each for each in votes if each <= count]:
+                del votes[end_index]
         while self._segments and self._segments[0].first_index < count:
             segment = self._segments.popleft()
             if segment.end_index >= count and segment.inbox_hash != inbox_hash:
                 self.halt(f"the log contains other inbox entries below index {count} than this node's L1 endpoint")
+        self.is_lagging &= bool(self._segments)
 
     def send_recent(self, peer: ValidatorIndex) -> None:
         """Send this validator's votes to a peer that has just connected or entered the epoch (F5, E6)."""
@@ -138,39 +157,46 @@ class InboxRelay:
             self.effects.extend(Send(peer, vote) for vote in self._votes[self._own_index].values())
 
     def poll(self, signer: Signer | None, now: Instant) -> None:
-        """Sign the new segments if there is a `signer`, and include the next one when it is certified and due."""
+        """Sign the new segments if there is a `signer`, and include the certified ones when they are due."""
         if not self._is_changed or self._own_index is None:
             return
         self._is_changed = False
         if signer is not None:
             self._sign(self._votes.setdefault(self._own_index, {}), signer.sign)
-        if self._segments and self._candidate is None:
-            self._candidate = self._assemble(self._segments[0])
+        self._assemble()
         self._inclusion.include(() if self._candidate is None else (self._candidate,), self._height, now)
 
     def _sign(self, votes: dict[int, SegmentVote], sign: Callable[[bytes], bytes]) -> None:
         epoch = self._committee.epoch
         for segment in self._segments:
-            if segment.first_index not in votes:
+            if segment.end_index not in votes:
                 signature = sign(segment.compute_signing_bytes(self._chain_id, epoch))
-                votes[segment.first_index] = SegmentVote(epoch, segment.first_index, segment.inbox_hash, signature)
-                self.effects.append(Broadcast(votes[segment.first_index]))
+                votes[segment.end_index] = SegmentVote(epoch, segment.end_index, segment.inbox_hash, signature)
+                self.effects.append(Broadcast(votes[segment.end_index]))
 
-    def _assemble(self, segment: Segment) -> InclusionCandidate | None:
-        """Verify the new votes for the segment, and return its item if a quorum has signed."""
-        validators = self._committee.validators
-        message = segment.compute_signing_bytes(self._chain_id, self._committee.epoch)
+    def _assemble(self) -> None:
+        """Make the candidate the longest item that a quorum has signed."""
+        fitting = list(join_segments(self._segments))
+        certified = [joined for joined, last in zip(fitting, self._segments, strict=False) if self._is_certified(last)]
+        self.is_lagging = bool(certified) and (len(fitting) < len(self._segments) or not self.room)
+        if certified:
+            validators, verified = self._committee.validators, self._verified[certified[-1].end_index]
+            signatures = [(validators[peer].public_key, verified[peer]) for peer in sorted(verified)]
+            item = encode_inbox_item(certified[-1], self._committee.epoch, signatures)
+            # Validators may know different ends, so the start of the item decides whose turn it is.
+            self._candidate = InclusionCandidate(self._executed.inbox_hash, self._executed.inbox_hash, item)
+
+    def _is_certified(self, segment: Segment) -> bool:
+        """Verify the new votes for the segment, and return whether a quorum has signed it."""
+        end, validators = segment.end_index, self._committee.validators
+        verified = self._verified.setdefault(end, {})
         for peer, votes in self._votes.items():
-            vote = votes.get(segment.first_index)
-            if peer in self._verified or vote is None or vote.inbox_hash != segment.inbox_hash:
+            if peer in verified or (vote := votes.get(end)) is None or vote.inbox_hash != segment.inbox_hash:
                 continue
+            message = segment.compute_signing_bytes(self._chain_id, self._committee.epoch)
             if self._verifier(validators[peer].public_key, message, vote.signature):
-                self._verified[peer] = vote.signature
+                verified[peer] = vote.signature
             else:
-                del votes[segment.first_index]
-                self.effects.append(BanPeer(peer, f"invalid signature on the inbox segment at {segment.first_index}"))
-        if not self._committee.is_quorum(self._verified):
-            return None
-        signatures = [(validators[peer].public_key, self._verified[peer]) for peer in sorted(self._verified)]
-        item = encode_inbox_item(segment, self._committee.epoch, signatures)
-        return InclusionCandidate(segment.inbox_hash, segment.inbox_hash, item)
+                del votes[end]
+                self.effects.append(BanPeer(peer, f"invalid signature on the inbox segment that ends at {end}"))
+        return self._committee.is_quorum(verified)

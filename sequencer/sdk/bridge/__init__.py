@@ -6,11 +6,27 @@ Example:
         await bridge.wait_for_entry(await bridge.deposit(key, "alpha", alice, 10**9))
         await bridge.wait_until_anchored(await bridge.start_withdrawal(alice, "alpha", payee, 10**8))
         await bridge.collect(key, payee)
+
+`l1` calls the endpoints, `scanner` reads the inbox from their logs, and `transactions` sends a payment at most once.
+A *journal* holds the signed transactions of one operation, so that the operation can be repeated after a crash.
 """
 
-from sequencer.sdk.bridge.client import Bridge, collect_claims
+from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
 from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.journal import PaymentJournal
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
-from sequencer.sdk.bridge.relayer import Relayer
+from sequencer.sdk.bridge.relayer import FeeBudget, Relayer
+from sequencer.sdk.bridge.transactions import UnconfirmedError
 
-__all__ = ["Bridge", "L1Client", "L1Error", "Relayer", "SettlementContract", "collect_claims"]
+__all__ = [
+    "Bridge",
+    "FeeBudget",
+    "L1Client",
+    "L1Error",
+    "PartialCollectionError",
+    "PaymentJournal",
+    "Relayer",
+    "SettlementContract",
+    "UnconfirmedError",
+    "collect_claims",
+]

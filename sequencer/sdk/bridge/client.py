@@ -2,30 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, contextmanager, nullcontext, suppress
 from typing import Self, TypeAlias
 
 import anyio
 
-from sequencer.api.errors import describe_rejection, explain_abort
+from sequencer.api.errors import ErrorCode, describe_rejection, explain_abort
+from sequencer.api.results import DROPPED_STATUSES, AccountResponse
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
+from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, decode_transaction, get_address
 from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, ForcedItem, compute_entry_id
-from sequencer.protocol.items.item import check_forced_item, compute_item_id
+from sequencer.protocol.items.item import SignedBundle, check_forced_item, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
 from sequencer.protocol.results.claims import EXIT_PREFIX, ClaimKind, ClaimProof
 from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
-from sequencer.sdk.bridge.l1 import POLL_SECONDS, L1Client, L1Error
-from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
+from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.bridge.l1 import L1Client, L1Error, Poller
+from sequencer.sdk.bridge.transactions import UnconfirmedError
+from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.sdk.errors import ClientError, RejectedError, ResponseError, UnreachableError
-from sequencer.sdk.evm import EvmClient
+from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.errors import ClientError, DroppedError, RejectedError, ResponseError, UnreachableError
+from sequencer.sdk.evm import EvmClient, RevertedError, SignedItem
 from sequencer.vm.registry import has_balances
 
 DEFAULT_WAIT_SECONDS = 60.0
@@ -35,10 +39,19 @@ ClaimSource: TypeAlias = Callable[[Epoch, bytes], Awaitable[Sequence[ClaimProof]
 """Returns the claims of an L1 address at the end of an epoch. It needs no trust, because the contract checks them."""
 
 
+class PartialCollectionError(L1Error):
+    """The contract has paid `gwei`, but more may be due."""
+
+    def __init__(self, gwei: int, cause: SequencerError) -> None:
+        super().__init__(f"{gwei} gwei were paid, but more may be due: {cause}", "partly_paid")
+        self.gwei = gwei
+
+
 class Bridge:
     """Deposits, withdraws and forces items. Amounts are in gwei.
 
     A `key` is the secp256k1 private key of the L1 account that sends the transaction and pays for its gas.
+    `SettlementContract` describes the errors after which a payment may still happen.
     """
 
     def __init__(self, client: Client, contract: SettlementContract) -> None:
@@ -46,9 +59,20 @@ class Bridge:
         self.contract = contract
 
     @classmethod
-    async def connect(cls, client: Client, l1: L1Client) -> Self:
-        """Check and bind the contract that the client's genesis names."""
-        return cls(client, await SettlementContract.connect(l1, client.genesis.l1))
+    async def connect(cls, client: Client, l1: L1Client, journal: PaymentJournal | None = None) -> Self:
+        """Check and bind the contract that the client's genesis names. With a journal, calls can be repeated safely."""
+        return cls(client, await SettlementContract.connect(l1, client.genesis.l1, journal))
+
+    @property
+    def journal(self) -> PaymentJournal:
+        """The contract's journal, or else an empty one."""
+        return self.contract.journal or PaymentJournal()
+
+    async def check_trust(self) -> None:
+        """Raise `VerificationError` before a payment whose receipt could not be verified. No node has to answer."""
+        with suppress(UnreachableError, ResponseError):
+            await self.client.sync_epochs()
+        self.client.light.check_trust(get_time_ms())
 
     async def deposit(self, key: bytes, rollup: str, recipient: Account | bytes, gwei: int) -> InboxRecord:
         """Send ether to a rollup (B5). Pass the result to `wait_for_entry`.
@@ -64,6 +88,7 @@ class Bridge:
         if len(address) != (size := ADDRESS_BYTES if target.is_embedded_evm else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
+            await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
             await self.set_exit(key, recipient, get_address(key))
         return await self.contract.deposit(key, target.id, address, gwei)
 
@@ -98,9 +123,31 @@ class Bridge:
 
         The payer must send nothing else on `channel` until the bundle has run.
         """
-        sequence = (await self.client.get_account(payer.address)).pending_sequences[channel]
-        bundle = builder.build(payer, sequence, FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT, channel=channel)
-        return await self.force(key, sign_bundle(bundle, [payer, *signers]).item_bytes)
+
+        def build(sequence: int) -> SignedBundle:
+            bundle = builder.build(payer, sequence, FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT, channel=channel)
+            return sign_bundle(bundle, [payer, *signers])
+
+        async def sign() -> bytes:
+            return build((await self.client.get_account(payer.address)).pending_sequences[channel]).item_bytes
+
+        return await self.force_once(key, f"bundle/{build(0).id.hex()}", sign)
+
+    async def force_once(self, key: bytes, step: str, sign: Callable[[], Awaitable[bytes]]) -> InboxRecord:
+        """Force the item that `sign` returns, or the one that the journal has for `step` from an earlier call."""
+
+        async def identify() -> Signed:
+            item, rules = await sign(), self.client.genesis.item_rules
+            return Signed(compute_item_id(item, check_forced_item(item, rules, verify_ed25519)), item)
+
+        journal = self.journal
+        item = await journal.remember(step, identify)
+        try:
+            return await self.force(key, item)
+        except SequencerError as error:
+            if not isinstance(error, UnconfirmedError):
+                journal.discard(step)
+            raise
 
     def get_entry_id(self, record: InboxRecord) -> Digest:
         """Return the id of the receipt of a deposit or a forced item."""
@@ -117,27 +164,110 @@ class Bridge:
         """Withdraw on a rollup, and return the height to pass to `wait_until_anchored` (B6).
 
         On an EVM rollup, `owner` is a secp256k1 private key.
+
+        Raises:
+            L1Error: The contract is frozen, so the ether could not be collected.
+            NotFinalError: The withdrawal may still happen.
         """
         target = self._get_rollup(rollup)
         if isinstance(owner, Account) == target.is_embedded_evm:
             needed = "a secp256k1 key" if target.is_embedded_evm else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
-        if isinstance(owner, Account):
-            return _require_commit(await self.client.withdraw(owner, rollup, payee, gwei)).decided_height
-        return (await EvmClient(self.client).withdraw(rollup, gwei, key=owner, payee=payee)).height or 0
+        journal, sender = self.journal, owner.address if isinstance(owner, Account) else get_address(owner)
+        step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
+        if not journal.get(step):
+            await self.check_trust()
+            if await self.contract.read("isFrozen()(bool)"):
+                raise L1Error(
+                    "the settlement contract is frozen, so a withdrawal would be void; exit instead", "Frozen"
+                )
+        try:
+            if isinstance(owner, Account):
+                receipt = await self._withdraw_asset(journal, step, owner, rollup, payee, gwei)
+            else:
+                return await self._withdraw_from_evm(journal, step, owner, rollup, payee, gwei)
+        except (RejectedError, DroppedError, RevertedError):
+            journal.discard(step)
+            raise
+        if receipt.status is not Status.COMMIT:
+            journal.discard(step)
+        return _require_commit(receipt).decided_height
+
+    async def _withdraw_asset(
+        self, journal: PaymentJournal, step: str, owner: Account, rollup: str, payee: bytes, gwei: int
+    ) -> VerifiedReceipt:
+        def decode(item: bytes) -> SignedBundle:
+            signed = check_item(item, self.client.genesis.item_rules, verify_ed25519)
+            assert isinstance(signed, SignedBundle)
+            return signed
+
+        async def sign(account: AccountResponse) -> SignedBundle:
+            builder = BundleBuilder(self.client.genesis).add_withdrawal(rollup, owner, payee, gwei)
+            signed = sign_bundle(
+                make_unique(builder.build(owner, account.pending_sequences[0], account.height)), [owner]
+            )
+            journal.add(step, Signed(signed.id, signed.item_bytes))
+            return signed
+
+        if not (earlier := journal.get(step)):
+            return await self.client.transact_with(sign, owner.address)
+        signed = decode(earlier[0])
+        if await self._is_known(signed.id):
+            return await self.client.wait_for_final(signed.id)
+        with self._reporting_pruned(signed.id, journal, step):
+            return await self.client.send_and_wait(signed)
+
+    async def _withdraw_from_evm(
+        self, journal: PaymentJournal, step: str, key: bytes, rollup: str, payee: bytes, gwei: int
+    ) -> Height:
+        evm, is_resumed = EvmClient(self.client), bool(journal.get(step))
+
+        async def sign() -> Signed:
+            item = await evm.sign_transaction(await evm.make_withdrawal(rollup, gwei, key=key, payee=payee))
+            return Signed(item.id, item.transactions[0].raw)
+
+        item = SignedItem((decode_transaction(await journal.remember(step, sign)),))
+        try:
+            await evm.submit(item)
+        except ResponseError as error:
+            if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
+                raise
+            if not await self._is_known(item.id):
+                refusal = RejectedError(error.code, error.message, error.data)
+                with self._reporting_pruned(item.id, journal, step) if is_resumed else nullcontext():
+                    raise refusal from None
+        return (await evm.wait(item)).require_commit().height or 0
+
+    async def _is_known(self, item_id: Digest) -> bool:
+        return (await self.client.get_receipt(item_id)).status not in ("unknown", *DROPPED_STATUSES)
+
+    @contextmanager
+    def _reporting_pruned(self, item_id: Digest, journal: PaymentJournal, step: str) -> Iterator[None]:
+        """Explain the rejection of an earlier withdrawal, which may have run in a block that the node has pruned."""
+        try:
+            yield
+        except RejectedError as error:
+            journal.discard(step)
+            problem = f"the earlier withdrawal 0x{item_id.hex()} can no longer run ({error.message}), but may have run"
+            raise L1Error(f"{problem}; check the balance before withdrawing again", "outcome_unknown") from None
 
     async def wait_until_anchored(self, height: Height, seconds: float = DEFAULT_WAIT_SECONDS) -> None:
         """Wait until the contract has a checkpoint at or above `height`. Raise `L1Error` if time runs out."""
+        poller, problem = Poller(), "is a relayer running?"
         with anyio.move_on_after(seconds):
             while True:
-                with suppress(UnreachableError):
-                    is_frozen = await self.contract.read("isFrozen()(bool)")
-                    if await self.contract.read("anchoredHeight()(uint64)") >= height:
+                is_frozen = False
+                try:
+                    block = (await self.contract.l1.get_head()).number
+                    if await self.contract.read("anchoredHeight()(uint64)", block=block) >= height:
                         return
-                    if is_frozen:
-                        raise L1Error(f"the contract froze before height {height}; exit instead", "Frozen")
-                await anyio.sleep(POLL_SECONDS)
-        raise L1Error(f"height {height} is not anchored after {seconds:g} s; is a relayer running?", "not_anchored")
+                    is_frozen = await self.contract.read("isFrozen()(bool)", block=block)
+                except SequencerError as error:
+                    problem = str(error)
+                if is_frozen:
+                    raise L1Error(f"the contract froze before height {height}; exit instead", "Frozen")
+                await poller.sleep()
+        raise L1Error(f"height {height} is not anchored after {seconds:g} s; {problem}", "not_anchored")
 
     async def collect(self, key: bytes, payee: bytes) -> int:
         """Call `collect_claims` with proofs from the client's nodes."""
@@ -162,23 +292,47 @@ async def collect_claims(contract: SettlementContract, key: bytes, payee: bytes,
     """Have the contract pay everything that `payee` can claim now, and return the gwei that this call collected.
 
     That is its anchored withdrawals (B6). After a freeze it is also its other claims and its waiting deposits (B10).
+    Claims need a node and refunds need the L1's logs, so a failure of one does not hold up the other.
+
+    Raises:
+        PartialCollectionError: Something was paid before another part failed. Calling again is safe.
     """
-    collected, is_frozen = 0, await contract.read("isFrozen()(bool)")
-    for deposit in await contract.list_refundable(payee) if is_frozen else ():
-        collected += await contract.refund(key, deposit)
+    payments: list[int] = []
+    errors: list[SequencerError] = []
+    is_frozen = await contract.read("isFrozen()(bool)")
+    try:
+        await _pay_claims(contract, key, payee, source, is_frozen, payments)
+    except SequencerError as error:
+        errors.append(error)
+    try:
+        if is_frozen:
+            async with aclosing(contract.iterate_refundable(payee)) as deposits:
+                async for deposit in deposits:
+                    payments.append(await contract.refund(key, deposit))
+    except SequencerError as error:
+        errors.append(error)
+    if errors:
+        raise PartialCollectionError(sum(payments), errors[0]) if payments else errors[0]
+    return sum(payments)
+
+
+async def _pay_claims(
+    contract: SettlementContract, key: bytes, payee: bytes, source: ClaimSource, is_frozen: bool, payments: list[int]
+) -> None:
     for attempts_left in reversed(range(MAX_PAYMENT_ATTEMPTS)):
         epochs = await contract.read("anchoredEpochs()(uint64)")
         try:
             for proof in await source(epochs - 1, payee) if epochs else ():
                 is_payable = is_frozen or proof.claim.kind is ClaimKind.WITHDRAWAL
                 if is_payable and proof.claim.payee == payee and await contract.get_unpaid(proof.claim):
-                    collected += await (contract.exit if is_frozen else contract.withdraw)(key, proof)
-            break
+                    payments.append(await (contract.exit if is_frozen else contract.withdraw)(key, proof))
+            return
+        except UnconfirmedError:
+            raise
         except L1Error:
             # A new checkpoint invalidates the paths, also of a transaction that is already on its way.
             if not attempts_left or await contract.read("anchoredEpochs()(uint64)") == epochs:
                 raise
-    return collected
 
 
 def _require_commit(receipt: VerifiedReceipt) -> VerifiedReceipt:

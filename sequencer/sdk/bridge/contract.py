@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
-from functools import cache
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from functools import cache, partial
 from typing import Any, NamedTuple, Self
 
 from sequencer.api.contracts import load_contract
@@ -14,16 +14,18 @@ from sequencer.protocol.chain.l1 import L1Config, compute_l1_committee_hash, enc
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, decode_entry
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.inbox import WEI_PER_GWEI, Deposit, Entry, decode_entry
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.abi import decode_result, encode_call
-from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1Receipt, Log
+from sequencer.sdk.bridge.journal import PaymentJournal
+from sequencer.sdk.bridge.l1 import L1Block, L1Client, L1Error, L1Receipt, Log
+from sequencer.sdk.bridge.scanner import InboxScanner
+from sequencer.sdk.bridge.transactions import DEFAULT_MINING_SECONDS, Fees, prepare_transaction, transact
 from sequencer.sdk.errors import ResponseError
 
 DEFAULT_FREEZE_DELAY_SECONDS = 7 * 24 * 3_600
-LOG_RANGE_BLOCKS = 2_000
-"""Public Ethereum nodes refuse to search longer ranges."""
 
 _CLAIM = "((uint8,bytes32,address,uint128),(bytes32,uint128,bool)[])"
 _CHECKPOINT = "((uint64,uint64,bytes32,bytes32,uint64,uint64,bytes32,bytes32),bytes32[],uint256,bytes)"
@@ -72,13 +74,19 @@ class SettlementContract:
     """The contract of one network.
 
     Methods that take a `key`, a secp256k1 private key, send a transaction from its account and wait until it is mined.
-    They raise `L1Error` if the contract rejects it.
+    They raise `L1Error` if the contract rejects it, and `UnconfirmedError` if it may still be mined. After any other
+    error, nothing but gas has been paid. With a `journal`, repeating a call continues the earlier one.
     """
 
-    def __init__(self, l1: L1Client, config: L1Config) -> None:
+    def __init__(self, l1: L1Client, config: L1Config, journal: PaymentJournal | None = None) -> None:
         """Bind to the contract without checking it. `connect` checks it."""
         self.l1 = l1
         self.config = config
+        self.journal = journal
+        self.mining_seconds = DEFAULT_MINING_SECONDS
+        """How long to wait until a transaction is mined."""
+        self.scanner = InboxScanner(l1, config.contract, self.read)
+        l1.require_chain(config.chain_id)
 
     @classmethod
     async def deploy(
@@ -89,33 +97,46 @@ class SettlementContract:
         freeze_delay_seconds: int = DEFAULT_FREEZE_DELAY_SECONDS,
     ) -> Self:
         """Create a contract for a network whose first committee is `validators`. The deployer keeps no rights."""
-        arguments = encode_call("(bytes32,uint64)", compute_l1_committee_hash(validators), freeze_delay_seconds)
-        receipt = await l1.wait(await l1.send(key, b"", load_contract("Settlement").bytecode + arguments))
+        prepare = partial(prepare_deployment, l1, key, validators, freeze_delay_seconds)
+        receipt = await transact(l1, key, prepare, PaymentJournal(), "deploy")
         return cls(l1, L1Config(await l1.get_chain_id(), receipt.contract_address or b""))
 
     @classmethod
-    async def connect(cls, l1: L1Client, config: L1Config | None) -> Self:
+    async def connect(cls, l1: L1Client, config: L1Config | None, journal: PaymentJournal | None = None) -> Self:
         """Bind to the contract that a genesis names. Raise `VerificationError` if the chain lacks exactly its code."""
         if config is None:
             raise LocalError("this network has no L1; start one that has with `sequencer devnet --l1 anvil`")
-        if (chain_id := await l1.get_chain_id()) != config.chain_id:
-            message = f"{l1.url} serves chain {chain_id}, but the network settles on chain {config.chain_id}"
-            raise VerificationError(message, check="l1.chain_id")
-        code = await l1.query(Data, "eth_getCode", config.contract, "latest")
-        if code != load_contract("Settlement").deployed_bytecode:
-            message = f"{to_hex(config.contract)} on {l1.url} is not the settlement contract"
-            raise VerificationError(message, check="l1.contract")
-        return cls(l1, config)
+        contract = cls(l1, config, journal)
+        await contract.check_code()
+        return contract
 
-    async def read(self, signature: str, *arguments: object, block: str = "latest") -> Any:
-        """Call a view function by a signature such as `anchoredEpochs()(uint64)`."""
+    async def check_code(self) -> None:
+        """Raise `VerificationError` unless an endpoint has the right chain and exactly the published code."""
+
+        async def attempt() -> None:  # A server that lags may not have the contract yet.
+            code = await self.l1.query_once(Data, "eth_getCode", self.config.contract, "latest")
+            if code != load_contract("Settlement").deployed_bytecode:
+                message = f"{to_hex(self.config.contract)} on {self.l1.url} is not this version's settlement contract"
+                raise VerificationError(message, check="l1.contract")
+
+        await self.l1.retry(attempt)
+
+    async def read(self, signature: str, *arguments: object, block: int | None = None) -> Any:
+        """Call a view function by a signature such as `anchoredEpochs()(uint64)`, by default in the latest block."""
         call = {"to": self.config.contract, "data": encode_call(signature, *arguments)}
-        return decode_result(signature, await self.l1.query(Data, "eth_call", call, block))
+        tag = hex((await self.l1.get_head()).number if block is None else block)
+
+        async def attempt() -> Any:
+            if not (data := await self.l1.query_once(Data, "eth_call", call, tag)):
+                raise L1Error(f"{self.l1.url}: block {int(tag, 16)} lacks the settlement contract", "no_contract")
+            return decode_result(signature, data)
+
+        return await self.l1.retry(attempt)
 
     async def get_status(self) -> ContractStatus:
         """Return the state in the latest block."""
-        header = await self.l1.get_block()
-        block = hex(header.number)
+        header = await self.l1.get_head()
+        block = header.number
         names = ("anchoredEpochs", "anchoredHeight", "inboxCount", "consumedCount", "totalPaid", "isFrozen")
         epochs, height, count, consumed, paid, frozen = [await self.read(f"{n}()(uint64)", block=block) for n in names]
         _, deposited = await self.read("inboxAt(uint64)(bytes32,uint64)", count, block=block)
@@ -128,46 +149,50 @@ class SettlementContract:
         """Return the gwei of a claim that its payee has not received yet."""
         return max(0, claim.amount - int(await self.read("paid(bytes32,address)(uint128)", claim.id, claim.payee)))
 
-    async def list_refundable(self, sender: bytes) -> list[InboxRecord]:
-        """Return the deposits of an L1 address that no checkpoint covers and that have not been refunded."""
-        return [
-            record
-            async for record in self._read_inbox_backwards(await self.read("consumedCount()(uint64)"))
-            if isinstance(record.entry, Deposit)
-            and record.entry.sender == sender
-            and not await self.read("isRefunded(uint64)(bool)", record.position)
-        ]
+    async def get_freeze_progress(self, block: L1Block) -> float:
+        """Return the part of the freeze delay for which the oldest entry has waited in a block, or 0 if none waits."""
+        deadline = await self.read("freezableAt()(uint256)", block=block.number)
+        delay = await self.read("freezeDelay()(uint64)", block=block.number)
+        return float(max(0, block.timestamp - deadline + delay) / delay)
 
-    async def _read_inbox_backwards(self, first: int) -> AsyncGenerator[InboxRecord, None]:
-        start, end = await self.read("deploymentBlock()(uint64)"), (await self.l1.get_block()).number
-        for last in range(end, start - 1, -LOG_RANGE_BLOCKS):
-            blocks = {"fromBlock": hex(max(start, last - LOG_RANGE_BLOCKS + 1)), "toBlock": hex(last)}
-            query = {"address": self.config.contract, "topics": [INBOX_EVENT_TOPIC], **blocks}
-            for record in map(_read_record, reversed(await self.l1.query(list[Log], "eth_getLogs", query))):
-                if record.position < first:
-                    return
-                yield record
+    async def iterate_refundable(self, sender: bytes) -> AsyncGenerator[InboxRecord, None]:
+        """Yield the deposits of an L1 address that no checkpoint covers and that have not been refunded."""
+        index, count = await self.read("consumedCount()(uint64)"), await self.read("inboxCount()(uint64)")
+        inbox_hash, _ = await self.read("inboxAt(uint64)(bytes32,uint64)", index)
+        while index < count:
+            # A long scan outlasts the state of any one block.
+            page = await self.scanner.read_page(index, inbox_hash, count, (await self.l1.get_head()).number)
+            for position, entry in enumerate((decode_entry(each) for block in page for each in block.entries), index):
+                is_own = isinstance(entry, Deposit) and entry.sender == sender
+                if is_own and not await self.read("isRefunded(uint64)(bool)", position):
+                    yield InboxRecord(position, entry)
+            index, inbox_hash = page[-1].end_index, page[-1].inbox_hash
 
-    async def send_deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> bytes:
-        """Like `deposit`, but return the transaction's hash without waiting."""
+    async def prepare_deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> Transaction:
+        """Run the checks of `deposit`, and return its signed transaction without sending it."""
         # This covers a doubling of the price before the transaction is mined. The contract returns the surplus.
         fee = 2 * await self.read("depositFee()(uint256)") + await self.read("BASE_PRICE()(uint256)")
         data = encode_call("deposit(uint32,bytes32,uint64)", rollup, recipient.rjust(32, b"\0"), gwei)
-        return await self._send(key, data, gwei * WEI_PER_GWEI + fee)
+        return await self._prepare(key, data, gwei * WEI_PER_GWEI + fee)
 
     async def deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> InboxRecord:
         """Deposit ether for a 20-byte or 32-byte address (B5). `Bridge.deposit` also registers an exit address."""
-        return _read_record((await self.l1.wait(await self.send_deposit(key, rollup, recipient, gwei))).logs[0])
+        prepare = partial(self.prepare_deposit, key, rollup, recipient, gwei)
+        return _read_record((await self._run(key, f"deposit/{rollup}/{recipient.hex()}/{gwei}", prepare)).logs[0])
 
     async def force(self, key: bytes, item: bytes) -> InboxRecord:
         """Queue an encoded item (B8). The fee is lost if the item is invalid, which `Bridge.force` checks."""
-        fee = 2 * await self.read("forceFee(uint256)(uint256)", len(item))
-        return _read_record((await self._transact(key, encode_call("force(bytes)", item), fee)).logs[0])
 
-    async def send_checkpoint(
-        self, key: bytes, change: EpochChange, validators: Sequence[Validator], *, attempt: int | None = None
-    ) -> bytes:
-        """Like `post_checkpoint`, but return the transaction's hash without waiting. See `L1Client.send`."""
+        async def prepare() -> Transaction:
+            fee = 2 * await self.read("forceFee(uint256)(uint256)", len(item))
+            return await self._prepare(key, encode_call("force(bytes)", item), fee)
+
+        return _read_record((await self._run(key, f"force/{keccak(item).hex()}", prepare)).logs[0])
+
+    async def prepare_checkpoint(
+        self, key: bytes, change: EpochChange, validators: Sequence[Validator], *, replacing: Fees | None = None
+    ) -> Transaction:
+        """Like `post_checkpoint`, but return the signed transaction without sending it. See `prepare_transaction`."""
         if (certificate := change.l1_certificate) is None:
             raise LocalError(f"the end of epoch {change.epoch} has no L1 certificate")
         commitment, bridge = change.commitment, certificate.bridge
@@ -178,11 +203,13 @@ class SettlementContract:
         )
         signers, signatures = int.from_bytes(certificate.signer_bitmap, "little"), b"".join(certificate.signatures)
         arguments = checkpoint, encode_l1_committee(validators), signers, signatures
-        return await self._send(key, encode_call("postCheckpoint" + _CHECKPOINT, *arguments), attempt=attempt)
+        return await self._prepare(key, encode_call("postCheckpoint" + _CHECKPOINT, *arguments), replacing=replacing)
 
     async def post_checkpoint(self, key: bytes, change: EpochChange, validators: Sequence[Validator]) -> L1Receipt:
         """Post the end of the next epoch (B2). `validators` is the committee of that epoch, which signed it."""
-        return await self.l1.wait(await self.send_checkpoint(key, change, validators))
+        return await self._run(
+            key, f"checkpoint/{change.epoch}", partial(self.prepare_checkpoint, key, change, validators)
+        )
 
     async def withdraw(self, key: bytes, proof: ClaimProof) -> int:
         """Pay a withdrawal of the latest checkpoint to its payee, who need not be the sender (B6). Return the gwei."""
@@ -197,7 +224,7 @@ class SettlementContract:
         return await self._pay(key, _encode_claim("exit", proof))
 
     async def refund(self, key: bytes, deposit: InboxRecord) -> int:
-        """Pay a deposit from `list_refundable` back to its sender (B10). Return the gwei."""
+        """Pay a deposit from `iterate_refundable` back to its sender (B10). Return the gwei."""
         return await self._pay(key, encode_call("refund(uint64,bytes)", deposit.position, deposit.entry.to_bytes()))
 
     async def _pay(self, key: bytes, data: bytes) -> int:
@@ -205,16 +232,27 @@ class SettlementContract:
         return int.from_bytes((await self._transact(key, data)).logs[0].data)
 
     async def _transact(self, key: bytes, data: bytes, value: int = 0) -> L1Receipt:
-        return await self.l1.wait(await self._send(key, data, value))
+        return await self._run(key, f"call/{keccak(data).hex()}", partial(self._prepare, key, data, value))
 
-    async def _send(self, key: bytes, data: bytes, value: int = 0, attempt: int | None = None) -> bytes:
+    async def _run(self, key: bytes, step: str, prepare: Callable[[], Awaitable[Transaction]]) -> L1Receipt:
+        return await transact(self.l1, key, prepare, self.journal or PaymentJournal(), step, self.mining_seconds)
+
+    async def _prepare(self, key: bytes, data: bytes, value: int = 0, replacing: Fees | None = None) -> Transaction:
         try:
-            return await self.l1.send(key, self.config.contract, data, value, attempt=attempt)
+            return await prepare_transaction(self.l1, key, self.config.contract, data, value, replacing=replacing)
         except ResponseError as error:
             if (name := _list_errors().get(str(error.data.get("data"))[:10])) is None:
                 raise
             explanation = f": {_EXPLANATIONS[name]}" if name in _EXPLANATIONS else ""
             raise L1Error(f"the settlement contract refused with {name}{explanation}", name) from None
+
+
+async def prepare_deployment(
+    l1: L1Client, key: bytes, validators: Sequence[Validator], freeze_delay_seconds: int
+) -> Transaction:
+    """Return the signed transaction of `SettlementContract.deploy`. Its `created_address` is that of the contract."""
+    arguments = encode_call("(bytes32,uint64)", compute_l1_committee_hash(validators), freeze_delay_seconds)
+    return await prepare_transaction(l1, key, b"", load_contract("Settlement").bytecode + arguments)
 
 
 @cache

@@ -1,24 +1,43 @@
-"""Read from and send transactions to the L1 through the standard Ethereum JSON-RPC API."""
+"""Call the L1 through the standard Ethereum JSON-RPC API, at endpoints that may fail, throttle or lag behind.
+
+A hosted endpoint is a pool of servers, so two consecutive answers can come from different heights. The client therefore
+reads state only at block numbers. A server that lacks the block then fails, and the call is repeated.
+"""
 
 from __future__ import annotations
 
-from typing import TypeVar
+import enum
+import random
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeVar
 
 import anyio
+from anyio.abc import AsyncResource
 from msgspec import Struct
 
-from sequencer.api.encoding import from_json, to_hex
+from sequencer.api.encoding import from_json
 from sequencer.api.ethereum import Data, Quantity
-from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.api.l1_urls import redact_urls, remove_secrets, resolve_urls
+from sequencer.protocol.errors import DecodeError, SequencerError, VerificationError
 from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
-DEFAULT_MINING_SECONDS = 120.0
-POLL_SECONDS = 0.2
-GAS_MARGIN = 40_000
-"""Added to an estimate, because another transaction may come first and leave two storage slots empty."""
+DEFAULT_ATTEMPTS = 12
+MAX_CALL_SECONDS = 30.0
+"""A call is not repeated after this time, once every endpoint has been tried."""
+MIN_RETRY_SECONDS = 0.02
+MIN_RATE_LIMIT_SECONDS = 0.25
+MAX_RETRY_SECONDS = 2.0
+MIN_POLL_SECONDS = 0.1
+MAX_POLL_SECONDS = 6.0
+MAX_RESPONSE_BYTES = 16 << 20
+MAX_MESSAGE_LENGTH = 300
+HEAD_ATTEMPTS = 16
+"""How often a head below a known block counts as lag. After that, the chain has really become shorter."""
 
 _T = TypeVar("_T")
+_RATE_LIMIT = re.compile(r"rate.?limit|too many requests|request (rate|count|limit)|per second|capacity|quota|http 429")
 
 
 class L1Error(ClientError):
@@ -29,11 +48,60 @@ class L1Error(ClientError):
         self.reason = reason
 
 
-class Log(Struct):
+class Failure(enum.Enum):
+    """What a failed call says about the next attempt."""
+
+    RATE_LIMIT = enum.auto()
+    """The endpoint has not processed the call, and wants fewer of them."""
+    UNAVAILABLE = enum.auto()
+    """The answer is missing, malformed or out of date."""
+    REFUSED = enum.auto()
+    """The endpoint objects to the call, or its answer is too large. A server that lags objects too."""
+    REVERTED = enum.auto()
+
+
+def get_cause(error: SequencerError) -> str:
+    """Return the message of a failed call in lower case, without the endpoint and the method that it starts with."""
+    return str(error).split(": ", 2)[-1].lower()
+
+
+def classify_failure(error: SequencerError) -> Failure:
+    """Classify an error of `L1Client.call`. Providers share few codes: -32005 is both a rate and a range limit."""
+    text = get_cause(error)
+    if _RATE_LIMIT.search(text) or (isinstance(error, ResponseError) and error.code == 429):
+        return Failure.RATE_LIMIT
+    if isinstance(error, ResponseError):
+        return Failure.REVERTED if error.code == 3 or "revert" in text else Failure.REFUSED
+    is_too_large = error.check == "response.size" or re.search(r"http 4(00|13)", text)
+    return Failure.REFUSED if is_too_large else Failure.UNAVAILABLE
+
+
+class Poller:
+    """Waits between the polls for one event, in proportion to the time that has passed.
+
+    A development chain is thus noticed within a fraction of a second, and a long wait costs one call in six seconds.
+    """
+
+    def __init__(self) -> None:
+        self._started = anyio.current_time()
+
+    @property
+    def elapsed(self) -> float:
+        """The seconds since the wait began."""
+        return anyio.current_time() - self._started
+
+    async def sleep(self) -> None:
+        await anyio.sleep(min(max(MIN_POLL_SECONDS, self.elapsed / 4), MAX_POLL_SECONDS))
+
+
+class Log(Struct, rename="camel"):
     """An event of a contract."""
 
+    address: Data
     topics: list[Data]
     data: Data
+    block_number: Quantity
+    removed: bool = False
 
 
 class L1Receipt(Struct, rename="camel"):
@@ -48,75 +116,160 @@ class L1Receipt(Struct, rename="camel"):
 
 
 class L1Block(Struct, rename="camel"):
-    """The fields of a block header that the bridge uses."""
+    """The fields of a block that the bridge uses."""
 
     number: Quantity
+    hash: Data
     timestamp: Quantity
     base_fee_per_gas: Quantity
+    transactions: list[Data]
 
 
-class L1Client(Endpoint):
-    """A connection to an Ethereum node, whose answers it trusts. Use it with `async with`."""
+class L1Client(AsyncResource):
+    """A connection to one chain through one or more endpoints, each of which it trusts. Use it with `async with`.
 
-    async def query(self, result: type[_T], method: str, *parameters: object) -> _T:
-        """Call a method and decode its result. Raises like `call`, or `DecodeError`."""
-        return from_json(await self.call(method, list(parameters)), result)
+    It uses one endpoint until that fails. Its errors name only the scheme, host and port of a URL.
+    """
 
-    async def get_chain_id(self) -> int:
-        return await self.query(Quantity, "eth_chainId")
+    def __init__(self, urls: str | Sequence[str], *, attempts: int = DEFAULT_ATTEMPTS) -> None:
+        """Take URLs as in `sequencer.api.l1_urls`, or raise `LocalError`. A call is tried `attempts` times."""
+        self._urls = resolve_urls(urls if isinstance(urls, str) else ",".join(urls))
+        self._endpoints = [Endpoint(url, MAX_RESPONSE_BYTES, name=redact_urls(url)) for url in self._urls]
+        self._attempts = max(attempts, len(self._urls))
+        self._current = 0
+        self._chain_id: int | None = None
+        self._checked: set[int] = set()
+        """The endpoints that have reported the right chain since they were last unreachable."""
+        self._height: int | None = None
+        """The number of a block that is known to exist."""
 
-    async def get_block(self, tag: str = "latest") -> L1Block:
-        return await self.query(L1Block, "eth_getBlockByNumber", tag, False)
+    async def aclose(self) -> None:
+        for endpoint in self._endpoints:
+            await endpoint.aclose()
 
-    async def get_balance(self, address: bytes) -> int:
-        """Return an account's latest balance in wei."""
-        return await self.query(Quantity, "eth_getBalance", address, "latest")
+    @property
+    def url(self) -> str:
+        """The scheme, host and port of the current endpoint."""
+        return self._endpoints[self._current].url
 
-    async def send(self, key: bytes, to: bytes, data: bytes, value: int = 0, *, attempt: int | None = None) -> bytes:
-        """Sign and send an EIP-1559 transaction, and return its hash. An empty `to` creates a contract.
+    def switch_endpoint(self) -> None:
+        """Use the next endpoint from now on."""
+        self._current = (self._current + 1) % len(self._endpoints)
 
-        By default the transaction follows the sender's pending ones. With an `attempt`, it replaces the first of them
-        instead, and its fees are a quarter higher for each attempt above 0.
+    def require_chain(self, chain_id: int) -> None:
+        """Check each endpoint again before its next use, and skip it unless it serves this chain.
+
+        By default, all endpoints must serve the chain of the first one that answers.
+        """
+        self._chain_id = chain_id
+        self._checked.clear()
+
+    async def retry(self, attempt: Callable[[], Awaitable[_T]]) -> _T:
+        """Call `attempt` until it succeeds, with growing delays and on the next endpoint after each failure.
 
         Raises:
-            ResponseError: The call would revert, or the node refused the transaction.
-            L1Error: The sender cannot pay for it.
+            ResponseError: The call reverted, or the last endpoint refused it.
+            VerificationError: No endpoint serves the right chain.
+            SequencerError: The last attempt failed in another way.
         """
-        sender = get_address(key)
-        if (balance := await self.get_balance(sender)) <= value:
-            problem = f"{to_hex(sender)} has {balance} wei on the L1, but needs {value} wei and gas"
-            raise L1Error(f"{problem}; fund it or use another key", "insufficient_funds")
-        call = {"from": sender, "data": data, "value": hex(value)} | ({"to": to} if to else {})
-        gas = await self.query(Quantity, "eth_estimateGas", call, "latest") + GAS_MARGIN
-        tip = await self.query(Quantity, "eth_maxPriorityFeePerGas")
-        base_fee, markup = (await self.get_block()).base_fee_per_gas, 1.25 ** (attempt or 0)
-        tag = "pending" if attempt is None else "latest"
-        unsigned = Transaction(
-            chain_id=await self.get_chain_id(),
-            nonce=await self.query(Quantity, "eth_getTransactionCount", sender, tag),
-            max_priority_fee_per_gas=int(markup * tip),
-            max_fee_per_gas=int(markup * (2 * base_fee + tip)),
-            gas=gas,
-            to=to,
-            value=value,
-            data=data,
-        )
-        transaction = sign_transaction(unsigned, key)
-        await self.call("eth_sendRawTransaction", [transaction.raw])
-        return transaction.hash
+        started, delay, count = anyio.current_time(), MIN_RETRY_SECONDS, len(self._endpoints)
+        errors: list[SequencerError] = []
+        while True:
+            used = self._current
+            try:
+                return await attempt()
+            except SequencerError as error:
+                if (failure := classify_failure(error)) is Failure.REVERTED:
+                    raise
+                errors.append(error)
+            self._current = (used + 1) % count
+            is_late = len(errors) >= count and anyio.current_time() - started > MAX_CALL_SECONDS
+            relevant = [error for error in errors[-count:] if error.check != "l1.chain_id"]
+            if len(errors) >= self._attempts or is_late or (len(errors) >= count and not relevant):
+                raise (relevant or errors)[-1]
+            if len(errors) % count == 0:
+                delay = max(delay, MIN_RATE_LIMIT_SECONDS) if failure is Failure.RATE_LIMIT else delay
+                await anyio.sleep(random.uniform(delay / 2, delay))
+                delay = min(2 * delay, MAX_RETRY_SECONDS)
 
-    async def wait(self, transaction_hash: bytes, seconds: float = DEFAULT_MINING_SECONDS) -> L1Receipt:
-        """Return the receipt of a transaction once it is mined. Raise `L1Error` if it fails or time runs out."""
-        name, problem = f"the L1 transaction {to_hex(transaction_hash)}", ""
-        with anyio.move_on_after(seconds):
-            while True:
-                try:
-                    found = await self.call("eth_getTransactionReceipt", [transaction_hash])
-                except (ResponseError, UnreachableError) as error:  # Giving up would invite a second payment.
-                    found, problem = None, f" ({error})"
-                if found is not None:
-                    if (receipt := from_json(found, L1Receipt)).status != 1:
-                        raise L1Error(f"{name} reverted; another one may have come first", "reverted")
-                    return receipt
-                await anyio.sleep(POLL_SECONDS)
-        raise L1Error(f"{name} was not mined in time{problem}; it may still be", "not_mined")
+    async def call(self, method: str, parameters: list[Any]) -> Any:
+        """Call a method that may safely run twice, and return its result as JSON values. Raises like `retry`."""
+        return await self.retry(lambda: self.query_once(Any, method, *parameters))
+
+    async def query(self, result: type[_T], method: str, *parameters: object) -> _T:
+        """Like `call`, but decode the result. One that is malformed or unexpectedly null counts as a failure."""
+        return await self.retry(lambda: self.query_once(result, method, *parameters))
+
+    async def query_once(self, result: type[_T], method: str, *parameters: object) -> _T:
+        """Make a single attempt of `query`, for use within `retry`."""
+        index = self._current
+        await self._check_chain(index)
+        return await self._send(index, result, method, list(parameters))
+
+    async def _check_chain(self, index: int) -> int:
+        if index not in self._checked or self._chain_id is None:
+            served = await self._send(index, Quantity, "eth_chainId", [])
+            if self._chain_id not in (None, served):
+                message = f"{self._endpoints[index].url} serves chain {served} instead of chain {self._chain_id}"
+                raise VerificationError(message, check="l1.chain_id")
+            self._chain_id = served
+            self._checked.add(index)
+        return self._chain_id
+
+    async def _send(self, index: int, result: type[_T], method: str, parameters: list[Any]) -> _T:
+        endpoint = self._endpoints[index]
+
+        def clean(text: str) -> str:
+            return remove_secrets(text, self._urls[index])[:MAX_MESSAGE_LENGTH]
+
+        try:
+            return from_json(await endpoint.call(method, parameters), result)
+        except ResponseError as error:
+            data = {"data": clean(str(error.data["data"]))} if "data" in error.data else {}
+            raise ResponseError(error.code, f"{endpoint.url}: {method}: {clean(error.message)}", data) from None
+        except DecodeError as error:
+            raise UnreachableError(f"{endpoint.url}: {method}: unexpected result: {clean(str(error))}") from None
+        except UnreachableError as error:
+            if error.check == "connect":  # Another server may come back at this address.
+                self._checked.discard(index)
+            problem = clean(str(error).removeprefix(f"{endpoint.url}: "))
+            raise UnreachableError(f"{endpoint.url}: {method}: {problem}", check=error.check) from None
+
+    async def get_chain_id(self) -> int:
+        return await self.retry(lambda: self._check_chain(self._current))
+
+    async def get_block(self, tag: str | int) -> L1Block:
+        """Return the block with a number, or with a tag such as `finalized`."""
+        return await self.query(L1Block, "eth_getBlockByNumber", hex(tag) if isinstance(tag, int) else tag, False)
+
+    async def get_head(self) -> L1Block:
+        """Return the latest block. It is not older than any block or receipt that this client has seen."""
+        head = await self.get_block("latest")
+        if self._height is None:  # Nothing else tells whether the first answer is out of date.
+            others = [await self.get_block("latest") for _ in range(2)]
+            head = max(head, *others, key=lambda block: block.number)
+        for attempt in range(HEAD_ATTEMPTS):
+            if head.number >= (self._height or 0):
+                break
+            self.switch_endpoint()
+            await anyio.sleep(MIN_RETRY_SECONDS * attempt)
+            head = await self.get_block("latest")
+        self._height = head.number
+        return head
+
+    async def get_receipt(self, transaction_hash: bytes) -> L1Receipt | None:
+        """Return a transaction's receipt. None does not prove that it has not been mined, because a server may lag."""
+        kind: Any = L1Receipt | None
+        receipt: L1Receipt | None = await self.query(kind, "eth_getTransactionReceipt", transaction_hash)
+        if receipt is not None:
+            self._height = max(self._height or 0, receipt.block_number)
+        return receipt
+
+    async def get_balance(self, address: bytes, block: int | None = None) -> int:
+        """Return an account's balance in wei, by default in the latest block."""
+        block = (await self.get_head()).number if block is None else block
+        return await self.query(Quantity, "eth_getBalance", address, hex(block))
+
+    async def get_nonce(self, address: bytes, block: int) -> int:
+        """Return the number of an account's transactions up to and including a block."""
+        return await self.query(Quantity, "eth_getTransactionCount", address, hex(block))

@@ -1,13 +1,15 @@
 """Post the checkpoints of a network to its settlement contract (B2).
 
-Anyone can run a relayer, and it needs no trust, because the contract verifies what it posts. It keeps no state: each
+Anyone can run a relayer, and it needs no trust, because the contract verifies what it posts. It stores nothing: each
 step asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations and
 competing relayers in the same way.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple, NoReturn, Self, TypeAlias
 
 import anyio
@@ -16,20 +18,64 @@ from sequencer.api import methods
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validator
-from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.ethereum.transaction import Transaction, get_address
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import Epoch, Height
 from sequencer.sdk.bridge.contract import SettlementContract
-from sequencer.sdk.bridge.l1 import L1Error, L1Receipt
+from sequencer.sdk.bridge.l1 import L1Error, L1Receipt, Poller
+from sequencer.sdk.bridge.transactions import Fees, broadcast, find_receipt, get_fees, suggest_fees
 from sequencer.sdk.client import Client
-from sequencer.sdk.errors import ResponseError
 
-MAX_FEE_INCREASES = 8
-"""The relayer offers at most 1.25^8, or about six times, the usual fees."""
 DEFAULT_REPLACE_SECONDS = 60.0
-RECHECK_SECONDS = 1.0
+MAX_VERSIONS = 4
+"""The number of its latest replacements whose receipts a relayer looks for."""
+MAX_FAILURE_DELAY_SECONDS = 15.0
+FEE_RISE = (0.25, 0.75)
+"""The parts of the freeze delay between which the fee cap rises."""
 
 EpochChangeSource: TypeAlias = Callable[[Epoch], Awaitable[EpochChange | None]]
 """Returns the proof that an epoch has ended, or None while it lasts."""
+
+
+@dataclass(frozen=True, slots=True)
+class FeeBudget:
+    """The most that a relayer pays for a unit of gas, in gwei."""
+
+    max_fee_gwei: float = 50.0
+    urgent_max_fee_gwei: float = 500.0
+    """The cap once three quarters of the freeze delay have passed. It rises to this from one quarter on."""
+
+    def __post_init__(self) -> None:
+        if not 0 < self.max_fee_gwei <= self.urgent_max_fee_gwei < 2**64:
+            raise LocalError("the fee cap must be positive, and the urgent fee cap must not be lower")
+
+    def get_cap(self, waited: float) -> int:
+        """Return the cap in wei once the oldest inbox entry has waited for this part of the freeze delay."""
+        progress = min(max(0.0, (waited - FEE_RISE[0]) / (FEE_RISE[1] - FEE_RISE[0])), 1.0)
+        return round(
+            WEI_PER_GWEI * self.max_fee_gwei * math.pow(self.urgent_max_fee_gwei / self.max_fee_gwei, progress)
+        )
+
+
+DEFAULT_BUDGET = FeeBudget()
+
+
+class Turns(NamedTuple):
+    """Makes the relayers of several validators take turns. Each epoch, another member of its committee goes first."""
+
+    name: str
+    """The validator's name. Relayers that are not in the committee go last."""
+    seconds: float
+    """The time that each has before the next one steps in."""
+
+    def get_delay(self, epoch: Epoch, validators: Sequence[Validator]) -> float:
+        """Return the seconds to wait. Even the first waits a little, for a relayer that is posting a backlog."""
+        names = [validator.name for validator in validators]
+        if names == [self.name]:
+            return 0.0
+        rank = (names.index(self.name) - epoch) % len(names) if self.name in names else len(names)
+        return (rank + 0.5) * self.seconds
 
 
 class PostedCheckpoint(NamedTuple):
@@ -51,18 +97,32 @@ class Relayer:
         source: EpochChangeSource,
         *,
         replace_seconds: float = DEFAULT_REPLACE_SECONDS,
+        budget: FeeBudget = DEFAULT_BUDGET,
+        turns: Turns | None = None,
     ) -> None:
-        """A transaction that is not mined within `replace_seconds` is sent again with higher fees."""
+        """A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows."""
         self._contract = contract
         self._key = key
         self._genesis_validators = genesis_validators
         self._source = source
         self._replace_seconds = replace_seconds
-        self._attempt = 0
+        self._budget = budget
+        self._turns = turns
+        self._offers: list[Transaction] = []
+        """The latest transactions with the account's next nonce. They include those that were refused as too cheap."""
+        self._turn: tuple[Epoch, float] | None = None
+        """The epoch that is due, and the time from which this relayer may post it."""
+        self.problem: str | None = None
+        """Why the latest step of `run` failed, if it did."""
 
     @classmethod
     def for_client(
-        cls, contract: SettlementContract, key: bytes, client: Client, replace_seconds: float = DEFAULT_REPLACE_SECONDS
+        cls,
+        contract: SettlementContract,
+        key: bytes,
+        client: Client,
+        replace_seconds: float = DEFAULT_REPLACE_SECONDS,
+        budget: FeeBudget = DEFAULT_BUDGET,
     ) -> Self:
         """Return a relayer that takes the epoch changes from a client's nodes."""
 
@@ -73,13 +133,15 @@ class Relayer:
                 client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
             return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
 
-        return cls(contract, key, client.genesis.get_committee(0).validators, fetch, replace_seconds=replace_seconds)
+        validators = client.genesis.get_committee(0).validators
+        return cls(contract, key, validators, fetch, replace_seconds=replace_seconds, budget=budget)
 
     async def step(self) -> PostedCheckpoint | None:
-        """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post.
+        """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post yet.
 
         Raises:
-            SequencerError: A node or the L1 failed, or the contract refused. Calling again is always safe.
+            SequencerError: A node or the L1 failed, or the contract refused. An `L1Error` with the reason `fee_budget`
+                means that the L1 is too expensive. Calling again is always safe.
         """
         epoch = await self._get_epoch()
         if (change := await self._source(epoch)) is None:
@@ -90,30 +152,70 @@ class Relayer:
                 return None
             validators = previous.next_validators
         try:
-            sent = await self._contract.send_checkpoint(self._key, change, validators, attempt=self._attempt)
-            receipt = await self._wait(sent, epoch)
-        except (L1Error, ResponseError) as error:
-            if _is_pending(error):
-                self._attempt = min(self._attempt + 1, MAX_FEE_INCREASES)
+            receipt = await self._post(change, validators)
+        except L1Error:
             if await self._get_epoch() != epoch:
                 return None  # Another relayer came first, or the L1 has reorganized.
             raise
-        self._attempt = 0
+        if receipt is None:
+            return None
+        if self._turns is not None and await self._source(epoch + 1) is not None:
+            self._turn = epoch + 1, 0.0  # One relayer posts a whole backlog, and each checkpoint makes the others wait.
         return PostedCheckpoint(epoch, change.commitment.height, receipt)
 
     async def _get_epoch(self) -> Epoch:
         return int(await self._contract.read("anchoredEpochs()(uint64)"))
 
-    async def _wait(self, transaction_hash: bytes, epoch: Epoch) -> L1Receipt:
+    async def _post(self, change: EpochChange, validators: Sequence[Validator]) -> L1Receipt | None:
+        l1, epoch = self._contract.l1, change.epoch
+        if self._turn is not None and self._turn[0] == epoch and anyio.current_time() < self._turn[1]:
+            return None
+        head = await l1.get_head()
+        cap = self._budget.get_cap(await self._contract.get_freeze_progress(head))
+        if head.base_fee_per_gas > cap:
+            self._turn = None  # Otherwise all relayers would be due at once when the fee falls.
+            raise _make_budget_error(f"the base fee is {head.base_fee_per_gas / WEI_PER_GWEI:g} gwei", cap)
+        if self._turns is not None and (self._turn is None or self._turn[0] != epoch):
+            self._turn = epoch, anyio.current_time() + (delay := self._turns.get_delay(epoch, validators))
+            if delay:
+                return None
+        nonce = await l1.get_nonce(get_address(self._key), head.number)
+        self._offers = [offer for offer in self._offers[-MAX_VERSIONS:] if offer.nonce == nonce]
+        suggested = await suggest_fees(l1, head.base_fee_per_gas)
+        fees = Fees(min(suggested.max_fee, cap), min(suggested.tip, cap))
+        if self._offers:
+            fees = fees.outbid(get_fees(self._offers[-1]))
+        if is_capped := fees.max_fee > cap:
+            fees = get_fees(self._offers[-1])  # The same fees matter if the earlier transaction has been dropped.
+        offer = await self._contract.prepare_checkpoint(self._key, change, validators, replacing=fees)
+        try:
+            await broadcast(l1, offer)
+        except L1Error as error:
+            if error.reason != "underpriced":
+                raise
+            self._offers.append(offer)  # A transaction from before a restart offers more, so the next step goes higher.
+            raise _make_budget_error("a pending transaction cannot be replaced", cap) if is_capped else error from None
+        if offer not in self._offers:
+            self._offers.append(offer)
+        if (receipt := await self._wait(offer.data, epoch)) is not None:
+            return receipt
+        if is_capped:
+            raise _make_budget_error("the pending transaction is not being mined", cap)
+        raise L1Error(f"the checkpoint of epoch {epoch} was not mined in time, and will be replaced", "not_mined")
+
+    async def _wait(self, data: bytes, epoch: Epoch) -> L1Receipt | None:
         """Wait for a receipt, but not for one that a reorganization or another relayer has made useless."""
-        deadline = anyio.current_time() + self._replace_seconds
+        poller, offers = Poller(), [offer for offer in self._offers if offer.data == data]
         while True:
             is_expected = await self._get_epoch() == epoch
-            try:
-                return await self._contract.l1.wait(transaction_hash, min(RECHECK_SECONDS, self._replace_seconds))
-            except L1Error as error:
-                if not (_is_pending(error) and is_expected and anyio.current_time() < deadline):
-                    raise
+            if (receipt := await find_receipt(self._contract.l1, offers)) is not None:
+                self._offers = []
+                if receipt.status != 1:
+                    raise L1Error(f"the checkpoint of epoch {epoch} reverted", "reverted")
+                return receipt
+            if not is_expected or poller.elapsed >= self._replace_seconds:
+                return None
+            await poller.sleep()
 
     async def run(self, report: Callable[[PostedCheckpoint | SequencerError], object], poll_seconds: float) -> NoReturn:
         """Run until cancelled. `report` receives each posted checkpoint, and each error that differs from the last.
@@ -121,20 +223,21 @@ class Relayer:
         Raises:
             L1Error: The contract is frozen.
         """
-        last_error = ""
+        delay = poll_seconds
         while True:
             try:
-                posted, last_error = await self.step(), ""
+                posted, self.problem, delay = await self.step(), None, poll_seconds
             except SequencerError as error:
+                previous, self.problem = self.problem, str(error)
                 if isinstance(error, L1Error) and error.reason == "Frozen":
                     raise
-                if str(error) != last_error:
+                if self.problem != previous:
                     report(error)
-                posted, last_error = None, str(error)
+                posted, delay = None, max(poll_seconds, min(2 * delay, MAX_FAILURE_DELAY_SECONDS))
             if posted is not None:
                 report(posted)
             else:
-                await anyio.sleep(poll_seconds)
+                await anyio.sleep(delay)
 
 
 def describe_report(report: PostedCheckpoint | SequencerError) -> dict[str, object]:
@@ -146,8 +249,5 @@ def describe_report(report: PostedCheckpoint | SequencerError) -> dict[str, obje
     return {"event": "checkpoint", "epoch": epoch, "height": height, "gas": receipt.gas_used, "message": message}
 
 
-def _is_pending(error: L1Error | ResponseError) -> bool:
-    """Return whether an earlier transaction holds the nonce. Clients word this differently, but share no error code."""
-    if isinstance(error, L1Error):
-        return error.reason == "not_mined"
-    return any(word in error.message.lower() for word in ("underpriced", "already", "replacement"))
+def _make_budget_error(problem: str, cap: int) -> L1Error:
+    return L1Error(f"{problem}, and the fee cap is {cap / WEI_PER_GWEI:.3g} gwei; wait or raise it", "fee_budget")

@@ -38,6 +38,9 @@ class Devnet:
     A fault is in effect when its method returns, and lasts until `heal`, even if the node restarts. Network faults
     affect what a node sends to its peers and never its RPC server. For `delay`, `loss`, `bandwidth` and `clock_skew`,
     a second call replaces the amount, and 0 removes the fault. All fault methods raise the errors of `control`.
+
+    With `--l1`, the nodes and the relayer reach the L1 through a provider at `ready["l1"]["provider"]`, which the `l1_`
+    faults affect. Their amounts work in the same way.
     """
 
     directory: Path
@@ -183,6 +186,26 @@ class Devnet:
     def disk_errors(self, node: str) -> None:
         """Make a node's file syncs fail with EIO. It stops at its next sync (D2), and cannot run again until `heal`."""
         self.control("fault_disk_errors", node=node)
+
+    def l1_errors(self, fraction: float) -> None:
+        """Make the L1 provider refuse a fraction of all calls as over its rate limit."""
+        self.control("fault_l1_errors", fraction=fraction)
+
+    def l1_log_limit(self, blocks: int) -> None:
+        """Make the L1 provider refuse `eth_getLogs` over more than this many blocks."""
+        self.control("fault_l1_log_limit", blocks=blocks)
+
+    def l1_loss(self, fraction: float, only: str | None = None) -> None:
+        """Make the L1 provider carry out a fraction of the calls, or of `only` one method, but lose their responses."""
+        self.control("fault_l1_loss", fraction=fraction, only=only)
+
+    def l1_lag(self, blocks: int) -> None:
+        """Make the L1 provider answer half of the calls as a server that is this many blocks behind."""
+        self.control("fault_l1_lag", blocks=blocks)
+
+    def l1_outage(self, is_down: bool = True) -> None:
+        """Make the L1 provider answer every call with HTTP 503, or end that. The L1 itself keeps running."""
+        self.control("fault_l1_outage", is_down=is_down)
 
     def heal(self) -> None:
         """Remove all faults, resume paused nodes, and restart those that are dead or had disk errors."""

@@ -24,6 +24,7 @@ import msgspec
 from p2p.addresses import MAX_PORT, is_peer_id
 from p2p.sockets import describe_owner
 from sequencer.api.keys import write_key
+from sequencer.api.l1_urls import redact_urls
 from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, get_p2p_addresses, read_home, write_config, write_home
@@ -38,6 +39,7 @@ from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate
 from sequencer.testing.devnet.ports import find_free_addresses, is_port_free
 
 CONFIG_FILE = "devnet.json"
+L1_POLL_SECONDS = 1.0
 GENESIS_FILE = "genesis.bin"
 PEERS_FILE = "peers.txt"
 ACCOUNTS_DIRECTORY = "accounts"
@@ -144,7 +146,7 @@ def check_genesis_options(
         ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
         ("--param", " --param ".join(config.parameters) or None, parameters in ((), config.parameters)),
         ("--seed", config.seed, seed in (None, config.seed)),
-        ("--l1", config.l1, l1 in (None, config.l1)),
+        ("--l1", config.l1 and redact_urls(config.l1), l1 in (None, config.l1)),
         ("--freeze-delay", config.freeze_delay, freeze_delay in (None, config.freeze_delay)),
     ):
         if not matches:
@@ -214,6 +216,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "storage.retain_heights": options.retain_heights,
             "storage.retain_bytes": options.retain_bytes,
             "l1.url": options.l1_url,
+            "l1.poll_seconds": L1_POLL_SECONDS if options.l1_url else None,
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": "",

@@ -2,16 +2,31 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
 from msgspec import Struct
 
-FaultKind: TypeAlias = Literal["kill", "pause", "partition", "delay", "loss", "bandwidth", "clock_skew", "disk_errors"]
+FaultKind: TypeAlias = Literal[
+    "kill",
+    "pause",
+    "partition",
+    "delay",
+    "loss",
+    "bandwidth",
+    "clock_skew",
+    "disk_errors",
+    "l1_errors",
+    "l1_log_limit",
+    "l1_loss",
+    "l1_lag",
+    "l1_outage",
+]
 
 
 class Fault(Struct, frozen=True, omit_defaults=True):
-    """An active fault. Only the fields that belong to its kind are set."""
+    """An active fault. Only the fields that belong to its kind are set. Faults of the L1 provider have no nodes."""
 
     kind: FaultKind
     nodes: tuple[str, ...]
@@ -21,6 +36,8 @@ class Fault(Struct, frozen=True, omit_defaults=True):
     fraction: float | None = None
     bytes_per_second: int | None = None
     seconds: float | None = None
+    blocks: int | None = None
+    method: str | None = None
 
     def list_unreachable(self, sender: str) -> list[str]:
         """Return the nodes that this fault keeps `sender` from reaching."""
@@ -57,9 +74,38 @@ def get_node_faults(name: str, faults: Sequence[Fault], peer_ids: Mapping[str, I
     )
 
 
+class ProviderFaults(Struct, frozen=True):
+    """The complete fault settings of the L1 provider. Rates are fractions of all calls."""
+
+    error_rate: float = 0.0
+    """Calls that are refused as over a rate limit."""
+    max_log_blocks: int = 0
+    """The widest range of `eth_getLogs`. 0 means unlimited."""
+    loss_rate: float = 0.0
+    """Calls that are carried out, but answered with HTTP 502."""
+    lost_method: str = ""
+    """The only method to which `loss_rate` applies, if any."""
+    lag_blocks: int = 0
+    """Half of the calls are answered by a server that is this far behind."""
+    is_down: bool = False
+
+
+def get_provider_faults(faults: Sequence[Fault]) -> ProviderFaults:
+    """Combine the faults that affect the L1 provider."""
+    by_kind = defaultdict(lambda: Fault("l1_outage", ()), {fault.kind: fault for fault in faults})
+    return ProviderFaults(
+        by_kind["l1_errors"].fraction or 0.0,
+        by_kind["l1_log_limit"].blocks or 0,
+        by_kind["l1_loss"].fraction or 0.0,
+        by_kind["l1_loss"].method or "",
+        by_kind["l1_lag"].blocks or 0,
+        any(fault.kind == "l1_outage" for fault in faults),
+    )
+
+
 def describe_fault(fault: Mapping[str, Any]) -> str:
     """Format the JSON of a fault or of another verb, for example as `delay val0 milliseconds=200`."""
     separator = " -/-> " if fault.get("one_way") else " | "
     nodes = separator.join(",".join(group) for group in fault.get("groups") or [fault["nodes"]])
     values = (f"{key}={value:.12g}" for key, value in fault.items() if type(value) in (int, float))
-    return " ".join((fault["kind"], nodes, *values)).strip()
+    return " ".join(filter(None, (fault["kind"], nodes, *values, fault.get("method"))))

@@ -2,30 +2,34 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import trio
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.l1_urls import resolve_urls
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.errors import SequencerError
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.primitives import RollupId
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import DEFAULT_REPLACE_SECONDS, Relayer, describe_report
+from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.client import Client
 from sequencer.testing.devnet.anvil import run_l1_anvil
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS
 from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE, ACCOUNT_COUNT, derive_key
 from sequencer.testing.devnet.network import NetworkSpec
+from sequencer.testing.devnet.ports import HOST
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.registry import has_balances
 
@@ -35,7 +39,8 @@ STATE_FILE = "anvil.json"
 EXTERNAL_DEPOSIT_GWEI = 10**6
 """The deposit per account and rollup on an existing chain. It is small, because everyone knows the accounts' keys."""
 MIN_FREEZE_EPOCHS = 3
-POLL_SECONDS = 0.3
+POLL_SECONDS = 0.5
+EXTERNAL_POLL_SECONDS = 4.0
 ANVIL_REPLACE_SECONDS = 5.0
 FUNDING_TIMEOUT_SECONDS = 60
 
@@ -44,28 +49,38 @@ FUNDING_TIMEOUT_SECONDS = 60
 class L1Access:
     """A running chain and an account on it."""
 
-    url: str
-    key: bytes
+    url: str = field(repr=False)
+    key: bytes = field(repr=False)
     """The account that deploys, deposits and relays."""
+    listener: socket.socket
+    """The socket of the provider, which is bound early because the nodes' settings name its port."""
     pid: int | None = None
     """The process group of anvil, if the devnet has started it."""
+    provider_url: str = ""
+    """The proxy through which the nodes and the relayer reach the chain."""
 
 
 @contextmanager
 def open_l1(choice: str, key: bytes | None, state: Path | None, port: int | None) -> Iterator[L1Access]:
     """Interpret the `--l1` option. The arguments `state` and `port` are those of `run_l1_anvil`."""
-    if choice != ANVIL:
-        if not choice.startswith(("http://", "https://")):
-            raise DevnetError(f"--l1 {choice}: expected `{ANVIL}` or an http(s) URL", "usage")
-        if key is None:
-            raise DevnetError("--l1 URL needs --l1-key, the private key of an account with ether there", "usage")
-        yield L1Access(choice, key)
-        return
-    with run_l1_anvil(state, port) as anvil:
-        # The account is none of anvil's ten, so the relayer never replaces a user's transaction.
-        access = L1Access(anvil.url, key or derive_key(ACCOUNT_COUNT), anvil.pid)
-        trio.run(_make_rich, access)
-        yield access
+    with socket.create_server((HOST, 0)) as listener:
+        provider_url = f"http://{HOST}:{listener.getsockname()[1]}"
+        if choice != ANVIL:
+            try:
+                (url,) = resolve_urls(choice)
+            except (LocalError, ValueError):
+                raise DevnetError(
+                    f"--l1: expected `{ANVIL}`, or one http(s) URL, env:NAME or file:PATH", "usage"
+                ) from None
+            if key is None:
+                raise DevnetError("--l1 URL needs --l1-key, the private key of an account with ether there", "usage")
+            yield L1Access(url, key, listener, None, provider_url)
+            return
+        with run_l1_anvil(state, port) as anvil:
+            # The account is none of anvil's ten, so the relayer never replaces a user's transaction.
+            access = L1Access(anvil.url, key or derive_key(ACCOUNT_COUNT), listener, anvil.pid, provider_url)
+            trio.run(_make_rich, access)
+            yield access
 
 
 async def _make_rich(access: L1Access) -> None:
@@ -84,27 +99,32 @@ def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None
     verify_genesis_assets(settled)
 
 
-async def deploy_contract(
-    network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, recovery_address: bytes
-) -> NetworkSpec:
-    """Deploy the contract, and return the network with a genesis that names it. Call `check_settlement` first."""
-    genesis, delay = network.genesis, freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
-    async with L1Client(access.url) as l1:
-        contract = await SettlementContract.deploy(l1, access.key, genesis.get_committee(0).validators, delay)
-    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
-    return replace(network, genesis=structs.replace(genesis, rollups=rollups, l1=contract.config))
+def name_contract(network: NetworkSpec, config: L1Config, recovery_address: bytes) -> NetworkSpec:
+    """Return the network with a genesis that settles on this contract."""
+    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in network.genesis.rollups)
+    return replace(network, genesis=structs.replace(network.genesis, rollups=rollups, l1=config))
 
 
 async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None) -> NetworkSpec:
-    """Call `deploy_contract`, and deposit for each of the devnet's users on every rollup that has a bridge."""
-    network = await deploy_contract(network, access, freeze_delay_seconds, get_address(access.key))
+    """Deploy the contract, and deposit for each user on every bridged rollup. Call `check_settlement` first."""
     gwei = EXTERNAL_DEPOSIT_GWEI if access.pid is None else ACCOUNT_BALANCE // WEI_PER_GWEI
+    validators, delay = (
+        network.genesis.get_committee(0).validators,
+        freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS,
+    )
     async with L1Client(access.url) as l1:
-        contract = await SettlementContract.connect(l1, network.genesis.l1)
-        # Deposits of one L1 block share a segment, so they are all sent before the first is awaited.
-        sent = [await contract.send_deposit(access.key, *each, gwei) for each in _list_recipients(network)]
-        for transaction_hash in sent:
-            await l1.wait(transaction_hash)
+        contract = await SettlementContract.deploy(l1, access.key, validators, delay)
+        network = name_contract(network, contract.config, get_address(access.key))
+        # All deposits are sent before the first is awaited, so that they share a few L1 blocks.
+        sent: list[Transaction] = []
+        for recipient in _list_recipients(network):
+            transaction = await contract.prepare_deposit(access.key, *recipient, gwei)
+            if sent:  # A server that lags would not count the pending ones.
+                transaction = sign_transaction(structs.replace(transaction, nonce=sent[-1].nonce + 1), access.key)
+            await broadcast(l1, transaction)
+            sent.append(transaction)
+        for transaction in sent:
+            await wait_for_receipt(l1, [transaction])
     return network
 
 
@@ -137,15 +157,19 @@ async def relay(
 ) -> None:
     """Post checkpoints until the contract is frozen."""
     assert genesis.l1 is not None
-    async with L1Client(access.url) as l1, Client(urls, genesis) as client:
+    async with L1Client(access.provider_url) as l1, Client(urls, genesis) as client:
         replace_seconds = DEFAULT_REPLACE_SECONDS if access.pid is None else ANVIL_REPLACE_SECONDS
         relayer = Relayer.for_client(SettlementContract(l1, genesis.l1), access.key, client, replace_seconds)
         try:
-            await relayer.run(lambda event: report(describe_report(event)), POLL_SECONDS)
+            await relayer.run(
+                lambda event: report(describe_report(event)),
+                EXTERNAL_POLL_SECONDS if access.pid is None else POLL_SECONDS,
+            )
         except L1Error as error:
             report(describe_report(error))
 
 
 def describe_l1(access: L1Access, config: L1Config) -> dict[str, object]:
-    """Return the `l1` entry of the ready file."""
-    return {"rpc": access.url, "chain_id": config.chain_id, "contract": to_hex(config.contract), "pid": access.pid}
+    """Return the `l1` entry of the ready file. The provider stands for an existing chain, whose URL is secret."""
+    urls = {"rpc": access.provider_url if access.pid is None else access.url, "provider": access.provider_url}
+    return {**urls, "chain_id": config.chain_id, "contract": to_hex(config.contract), "pid": access.pid}

@@ -38,6 +38,7 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.controller import FaultController
 from sequencer.testing.devnet.faults.methods import invoke
 from sequencer.testing.devnet.l1 import L1Access, describe_l1, relay, wait_for_funds
+from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
 from sequencer.testing.devnet.process import (
     LISTEN_TIMEOUT_SECONDS,
     NodeProcess,
@@ -125,6 +126,12 @@ class Supervisor:
         Raises:
             DevnetError: The network failed to start.
         """
+        if self.l1 is None:
+            return await self._run(None, is_stdin_watched)
+        async with serve_provider(self.l1.url, self.l1.listener) as provider:
+            return await self._run(provider, is_stdin_watched)
+
+    async def _run(self, provider: L1Provider | None, is_stdin_watched: bool) -> None:
         try:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
@@ -134,7 +141,9 @@ class Supervisor:
                 await wait_for_funds(self.l1, genesis, urls)
             async with trio.open_nursery() as nursery:
                 start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
-                faults = FaultController(self.homes, self.children, start_node, add_node, self.reporter.on_fault)
+                faults = FaultController(
+                    self.homes, self.children, start_node, add_node, self.reporter.on_fault, provider
+                )
                 dashboard = Dashboard(genesis, self.children)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())

@@ -149,7 +149,7 @@ class SimulatedL1(Observer):
     def _poll(self, node: SimulatedNode, is_faulty: bool) -> None:
         self._scheduler.call_after(POLL_US, self._poll, node, is_faulty)
         is_down = self._scheduler.now_us < max(self._down_until_us[None], self._down_until_us[node.index])
-        if is_down or node.replica is None or not node.replica.inbox.has_room:
+        if is_down or node.replica is None or not node.replica.inbox.room:
             return
         count = node.replica.inbox.position.entry_count
         for block in self._blocks[: None if is_faulty else self._finalized]:

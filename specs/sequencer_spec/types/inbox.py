@@ -76,7 +76,7 @@ class SegmentVote:
     """A validator's signature on a segment."""
 
     epoch: Epoch
-    first_index: U64
+    end_index: U64
     inbox_hash: Digest
     signature: Signature
 
@@ -100,9 +100,8 @@ class InboxBody:
         return extend_hash(self.previous_hash, self.entries)
 
     def compute_signing_bytes(self, chain_id: Digest) -> bytes:
-        return compute_signing_bytes(
-            chain_id, self.epoch, SignatureKind.INBOX_SEGMENT, self.first_index, self.inbox_hash
-        )
+        end_index = self.first_index + len(self.entries)
+        return compute_signing_bytes(chain_id, self.epoch, SignatureKind.INBOX_SEGMENT, end_index, self.inbox_hash)
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,9 @@ from examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.sdk.bridge.client import Bridge
+from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
+from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.repository import ROOT
@@ -68,12 +71,12 @@ async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_d
             await trio.to_thread.run_sync(devnet.wait_for_height, ["val0"], devnet.get_height("val0") + 4)
 
         await l1.call("evm_setIntervalMining", [0])
-        sent = await bridge.contract.send_deposit(key, 3, victim, 7 * ONE_ETHER)
+        await broadcast(l1, sent := await bridge.contract.prepare_deposit(key, 3, victim, 7 * ONE_ETHER))
         await l1.call("evm_mine", [])
-        await l1.wait(sent)
+        await wait_for_receipt(l1, [sent])
         await let_blocks_pass()
         await l1.call("anvil_reorg", [1, []])
-        await l1.call("anvil_dropTransaction", [sent])
+        await l1.call("anvil_dropTransaction", [sent.hash])
         await l1.call("evm_setIntervalMining", [1])
 
         os.killpg(devnet.ready["l1"]["pid"], signal.SIGSTOP)
@@ -101,6 +104,34 @@ def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:
     assert cli("bridge", "withdraw")["status"] == "nothing_due"
     assert cli("bridge", "exit", code=2)["error"] == "NotFrozen"
     assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
+
+
+def test_deposit_and_withdrawal_pass_through_a_faulty_provider(story: Story, cli: Cli) -> None:
+    devnet, l1 = story.devnet, ("--l1", story.devnet.ready["l1"]["provider"])
+    try:
+        devnet.l1_errors(0.05)
+        devnet.l1_log_limit(2)
+        devnet.l1_loss(1, only="eth_sendRawTransaction")
+        assert [fault["kind"] for fault in devnet.faults] == ["l1_errors", "l1_log_limit", "l1_loss"]
+        assert cli("bridge", "deposit", "evm-a", "1ether", "--wait", WAIT_SECONDS, *l1)["status"] == "committed"
+        devnet.l1_loss(0)
+        assert cli("bridge", "withdraw", "evm-a", "1ether", "--wait", WAIT_SECONDS, *l1)["ether"] == "1"
+    finally:
+        devnet.heal()
+
+
+@pytest.mark.parametrize("source", [("alpha", "3gwei", "--from", "alice"), ("evm-a", "3gwei")])
+def test_repeating_an_interrupted_withdrawal_withdraws_once(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, source: tuple[str, ...]
+) -> None:
+    async def fail(*_: object) -> None:
+        raise UnreachableError("down")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Bridge, "wait_until_anchored", fail)
+        (sent,) = cli("bridge", "withdraw", *source, code=3)["transactions"]
+    result = cli("bridge", "withdraw", *source, "--wait", WAIT_SECONDS)
+    assert (result["ether"], result["transactions"][0]) == ("0.000000003", sent)
 
 
 def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, cli: Cli, tmp_path: Path) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -21,8 +23,9 @@ from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import SequencerError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.inbox import (
+    MAX_FORCED_GAS,
     MAX_FORCED_ITEM_BYTES,
     WEI_PER_GWEI,
     AcceptedCheckpoint,
@@ -31,17 +34,22 @@ from sequencer.protocol.items.inbox import (
     Freeze,
     extend_inbox_hash,
 )
+from sequencer.protocol.light import LightClient
+from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
 from sequencer.protocol.signing import encode_signers
+from sequencer.sdk.bridge import PartialCollectionError, PaymentJournal, UnconfirmedError, collect_claims, transactions
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
-from sequencer.sdk.bridge.relayer import PostedCheckpoint, Relayer
+from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
 from sequencer.sdk.errors import UnreachableError
 from sequencer.testing.devnet.anvil import Anvil
+from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
 from tests.support.tools import needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry]
+pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
 
 KEY, RIVAL_KEY = derive_key(0), derive_key(1)
 SENDER = get_address(KEY)
@@ -80,8 +88,10 @@ class Network:
     async def get_epoch_change(self, epoch: int) -> EpochChange | None:
         return self.changes[epoch] if epoch < len(self.changes) else None
 
-    def make_relayer(self, key: bytes = KEY, replace_seconds: float = 60) -> Relayer:
-        return Relayer(self.contract, key, make_validators(0), self.get_epoch_change, replace_seconds=replace_seconds)
+    def make_relayer(self, key: bytes = KEY, replace_seconds: float = 60, **options: Any) -> Relayer:
+        return Relayer(
+            self.contract, key, make_validators(0), self.get_epoch_change, replace_seconds=replace_seconds, **options
+        )
 
     async def count_anchored(self) -> int:
         return (await self.contract.get_status()).anchored_epochs
@@ -89,6 +99,16 @@ class Network:
     async def wait_for_pending(self, count: int) -> None:
         while (await self.contract.l1.call("txpool_status", []))["pending"] != hex(count):
             pass
+
+    async def get_offer(self) -> transactions.Fees:
+        """Return the fees of the only pending transaction."""
+        (offers,) = (await self.contract.l1.call("txpool_content", []))["pending"].values()
+        (offer,) = offers.values()
+        return transactions.Fees(int(offer["maxFeePerGas"], 16), int(offer["maxPriorityFeePerGas"], 16))
+
+    async def set_base_fee(self, gwei: float) -> None:
+        await self.call("anvil_setNextBlockBaseFeePerGas", hex(int(gwei * WEI_PER_GWEI)))
+        await self.call("evm_mine")
 
     async def call(self, method: str, *parameters: object) -> None:
         await self.contract.l1.call(method, list(parameters))
@@ -99,6 +119,8 @@ async def network(l1_anvil: Anvil) -> AsyncIterator[Network]:
     async with L1Client(l1_anvil.url) as l1:
         await l1.call("evm_setIntervalMining", [0])
         await l1.call("evm_setAutomine", [True])
+        await l1.call("anvil_dropAllTransactions", [])
+        await l1.call("anvil_setNextBlockBaseFeePerGas", [hex(WEI_PER_GWEI)])
         yield Network(await SettlementContract.deploy(l1, KEY, make_validators(0)))
 
 
@@ -127,9 +149,9 @@ async def test_B3_B6_B10_contract_agrees_with_the_node_on_every_format(network: 
     await contract.exit(KEY, ClaimProof(b, (Sibling(*a.node, True), Sibling(*c.node, False))))
     assert [await contract.get_unpaid(claim) for claim in (a, b, c)] == [0, 0, 300]
     assert [await contract.l1.get_balance(claim.payee) // WEI_PER_GWEI for claim in (a, b, c)] == [100, 200, 0]
-    assert await contract.list_refundable(SENDER) == [late]
+    assert [each async for each in contract.iterate_refundable(SENDER)] == [late]
     assert await contract.refund(RIVAL_KEY, late) == 50
-    assert await contract.list_refundable(SENDER) == []
+    assert [each async for each in contract.iterate_refundable(SENDER)] == []
 
     entries += [each.to_bytes() for each in (AcceptedCheckpoint(0, 10), late.entry, Freeze())]
     assert await contract.read("inboxAt(uint64)(bytes32,uint64)", 5) == (extend_inbox_hash(ZERO_DIGEST, entries), 650)
@@ -222,18 +244,13 @@ async def test_relayer_replaces_a_stuck_transaction_even_after_a_restart(network
     network.end_epoch()
     await network.call("evm_setAutomine", False)
 
-    async def get_offer() -> int:
-        (offers,) = (await network.contract.l1.call("txpool_content", []))["pending"].values()
-        (offer,) = offers.values()
-        return int(offer["maxFeePerGas"], 16)
-
     with pytest.raises(L1Error):
         await network.make_relayer(replace_seconds=0).step()
-    first, restarted = await get_offer(), network.make_relayer(replace_seconds=0)
+    first, restarted = await network.get_offer(), network.make_relayer(replace_seconds=0)
     for _ in range(2):
         with pytest.raises(SequencerError):
             await restarted.step()
-    assert await get_offer() > 1.1 * first
+    assert all(new > 1.1 * old for new, old in zip(await network.get_offer(), first, strict=True))
     await network.call("evm_mine")
     assert await network.count_anchored() == 1
 
@@ -256,3 +273,185 @@ async def test_relayer_reports_an_outage_once_and_stops_when_the_contract_is_fro
     with pytest.raises(L1Error) as stop:
         await Relayer(network.contract, KEY, make_validators(0), fetch).run(reports.append, 0)
     assert (stop.value.reason, list(map(type, reports))) == ("Frozen", [UnreachableError, PostedCheckpoint])
+
+
+async def test_relayer_waits_while_fees_exceed_its_cap_until_the_freeze_nears(network: Network) -> None:
+    await network.contract.deposit(KEY, 7, SENDER, 1)
+    network.end_epoch()
+    relayer = network.make_relayer(budget=FeeBudget(50, 500))
+    await network.set_base_fee(300)
+    with pytest.raises(L1Error) as refusal:
+        await relayer.step()
+    assert (refusal.value.reason, await network.count_anchored()) == ("fee_budget", 0)
+    await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS * 3 // 4)
+    await network.set_base_fee(300)
+    posted = await relayer.step()
+    assert posted is not None
+    sent = await network.contract.l1.call("eth_getTransactionByHash", [posted.receipt.transaction_hash])
+    assert int(sent["maxFeePerGas"], 16) == 500 * WEI_PER_GWEI
+
+
+async def test_relayer_never_replaces_a_transaction_above_its_cap(network: Network) -> None:
+    network.end_epoch()
+    await network.call("evm_setAutomine", False)
+    relayer, reasons = network.make_relayer(replace_seconds=0, budget=FeeBudget(4, 4)), []
+    for _ in range(6):
+        with pytest.raises(L1Error) as refusal:
+            await relayer.step()
+        reasons.append(refusal.value.reason)
+    assert (reasons[0], reasons[-1]) == ("not_mined", "fee_budget")
+    assert 3.5 * WEI_PER_GWEI < (await network.get_offer()).max_fee <= 4 * WEI_PER_GWEI
+
+
+async def test_relayer_waits_for_its_turn_but_then_posts_a_whole_backlog(
+    network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    network.end_epoch()
+    network.end_epoch()
+    waiting = network.make_relayer(RIVAL_KEY, turns=Turns("late", 10**6))
+    assert [await waiting.step() for _ in range(2)] == [None, None]
+    monkeypatch.setattr(Turns, "get_delay", lambda _self, epoch, _validators: 10**6 * epoch)
+    first = network.make_relayer(turns=Turns("first", 10**6))
+    assert [posted and posted.epoch for posted in [await first.step() for _ in range(2)]] == [0, 1]
+
+
+async def test_B8_contract_admits_forced_gas_far_below_the_gas_budget(network: Network) -> None:
+    read = network.contract.read
+    units = await read("forceFee(uint256)(uint256)", 1) // await read("BASE_PRICE()(uint256)")
+    assert 20 * MAX_FORCED_GAS * await read("UNITS_PER_SECOND()(uint256)") <= units * Parameters().evm_gas_per_second
+
+
+@pytest.fixture
+async def provider(l1_anvil: Anvil) -> AsyncIterator[L1Provider]:
+    async with serve_provider(l1_anvil.url) as running:
+        yield running
+
+
+@pytest.fixture
+async def hosted(network: Network, provider: L1Provider) -> AsyncIterator[SettlementContract]:
+    """The network's contract behind the provider, with a journal."""
+    async with L1Client(provider.url, attempts=40) as l1:
+        yield await SettlementContract.connect(l1, network.contract.config, PaymentJournal())
+
+
+async def test_deposits_are_paid_once_each_despite_lost_responses_and_lag(
+    network: Network, provider: L1Provider, hosted: SettlementContract
+) -> None:
+    await network.call("anvil_mine", 3)
+    provider.faults = ProviderFaults(error_rate=0.1, loss_rate=1, lost_method="eth_sendRawTransaction", lag_blocks=2)
+    assert [(await hosted.deposit(KEY, 7, SENDER, gwei)).position for gwei in (1, 2, 4)] == [0, 1, 2]
+    assert (await network.contract.get_status()).deposited == 7
+
+
+async def test_deposit_that_was_dropped_and_outpriced_is_resumed_with_its_nonce(
+    network: Network, hosted: SettlementContract, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await network.call("evm_setAutomine", False)
+    hosted.mining_seconds = 0
+    with pytest.raises(UnconfirmedError) as unconfirmed:
+        await hosted.deposit(KEY, 7, SENDER, 5)
+    await network.call("anvil_dropAllTransactions")
+    await network.set_base_fee(100)
+    await network.call("evm_setAutomine", True)
+    hosted.mining_seconds = 60
+    assert [(await hosted.deposit(KEY, 7, SENDER, 5)).position for _ in range(2)] == [0, 0]
+    monkeypatch.setattr(transactions, "FIRST_RESEND_SECONDS", 0)
+    with pytest.raises(L1Error) as refusal:
+        await transactions.wait_for_receipt(hosted.l1, unconfirmed.value.transactions)
+    assert (refusal.value.reason, (await network.contract.get_status()).deposited) == ("replaced", 5)
+
+
+async def test_B10_exit_works_with_any_log_limit_and_pays_claims_without_logs(
+    network: Network, provider: L1Provider, hosted: SettlementContract
+) -> None:
+    contract = network.contract
+    first = (await contract.deposit(KEY, 7, SENDER, 600)).entry.to_bytes()
+    claim = Claim(ClaimKind.BALANCE, keccak(b""), SENDER, 600)
+    change = network.end_epoch(BridgeState(*claim.node, 1, extend_inbox_hash(ZERO_DIGEST, [first])))
+    await contract.post_checkpoint(KEY, change, make_validators(0))
+    for gwei in (1, 2):
+        await network.call("anvil_mine", 20)
+        await contract.deposit(KEY, 7, SENDER, gwei)
+    await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS)
+    await network.call("evm_mine")
+    await contract.freeze(KEY)
+
+    async def list_claims(_epoch: int, _payee: bytes) -> list[ClaimProof]:
+        return [ClaimProof(claim, ())]
+
+    provider.faults = ProviderFaults(loss_rate=1, lost_method="eth_getLogs")
+    with pytest.raises(PartialCollectionError) as partial:
+        await collect_claims(hosted, KEY, SENDER, list_claims)
+    assert partial.value.gwei == 600
+    provider.faults = ProviderFaults(max_log_blocks=1)
+    assert await collect_claims(hosted, KEY, SENDER, list_claims) == 3
+
+
+async def test_commands_that_lose_the_l1_after_paying_exit_with_3_and_resume_without_paying_again(
+    network: Network,
+    provider: L1Provider,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    l1, directory, wait = network.contract.l1, tmp_path / "net", transactions.wait_for_receipt
+    monkeypatch.setenv("PROVIDER", f"{provider.url}/v2/SECRET")
+
+    async def run(*arguments: object, code: int, is_cut_off: bool = False) -> Any:
+        with monkeypatch.context() as patch:
+            if is_cut_off:
+                patch.setattr(transactions, "wait_for_receipt", lambda l1, sent, _seconds: wait(l1, sent, 0))
+            returned = await trio.to_thread.run_sync(main, [*map(str, arguments), "--l1", "env:PROVIDER", "--json"])
+        output = capsys.readouterr()
+        assert (returned, "SECRET" in output.out + output.err) == (code, False), output
+        return json.loads(output.out.splitlines()[-1])
+
+    async def count_sent() -> int:
+        return await l1.get_nonce(SENDER, (await l1.get_head()).number) - before
+
+    before = 0
+    before = await count_sent()
+    provider.faults = ProviderFaults(loss_rate=1, lost_method="eth_sendRawTransaction")
+    init: tuple[object, ...] = (
+        "init",
+        "--home",
+        directory,
+        "--validators",
+        "a=10.0.0.1:21500",
+        "--rollups",
+        "evm-a:evm",
+        "--l1-key",
+        KEY.hex(),
+        "--recovery-address",
+        "0x" + SENDER.hex(),
+    )
+    assert (await run(*init, code=3, is_cut_off=True))["status"] == "incomplete"
+    await run(*init, code=0)
+    home = read_home(directory / "a")
+    assert (home.config.l1.url, await count_sent()) == ("env:PROVIDER", 1)
+    await SettlementContract.connect(l1, home.genesis.l1)
+
+    transfer = Transaction(chain_id=home.genesis.rollups[0].chain_id, gas=21_000, to=SENDER, max_fee_per_gas=10**9)
+    force = (
+        "bridge",
+        "force",
+        "0x" + sign_transaction(transfer, KEY).raw.hex(),
+        "--genesis",
+        directory / "genesis.bin",
+        "--rpc",
+        "http://127.0.0.1:1",
+    )
+    with monkeypatch.context() as patch:
+        patch.setattr(LightClient, "get_expiry", lambda *_: 0)
+        assert (await run(*force, code=2))["error"] == "trust_expired"
+    assert await count_sent() == 1
+    sent = (await run(*force, "--wait", 0, code=3, is_cut_off=True))["transactions"]
+    result = await run(*force, "--wait", 0, code=0)
+    assert (result["status"], result["transactions"], await count_sent()) == ("pending", sent, 2)
+
+    deposit = ("bridge", "deposit", "evm-a", "1ether", *force[3:], "--wait", 0)
+    await run(*deposit, code=3, is_cut_off=True)
+    assert [(await run(*deposit, code=0))["inbox_index"] for _ in range(2)] == [1, 2]
+    provider.faults = ProviderFaults(is_down=True)
+    await run(*deposit, code=2)
+    assert await count_sent() == 4

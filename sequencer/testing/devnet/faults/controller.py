@@ -11,7 +11,8 @@ from sequencer.api.encoding import to_json
 from sequencer.node.home.home import Home, compute_peer_ids
 from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults
+from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
+from sequencer.testing.devnet.l1_provider import L1Provider
 from sequencer.testing.devnet.process import NodeProcess
 
 MAX_PARTITIONS = 64
@@ -27,6 +28,7 @@ class FaultController:
         start_node: Callable[[int, NodeFaults], Awaitable[None]],
         add_node: Callable[[str], Awaitable[None]],
         report: Callable[[Mapping[str, Any]], None],
+        provider: L1Provider | None = None,
     ) -> None:
         """Take the supervisor's lists of nodes and the functions that change them.
 
@@ -39,6 +41,7 @@ class FaultController:
         self._start_node = start_node
         self._add_node = add_node
         self._report = report
+        self._provider = provider
         self._lock = trio.Lock()
 
     @property
@@ -112,10 +115,23 @@ class FaultController:
                 self._remove(fault.kind, node)
             await self._update_nodes()
 
+    async def degrade_l1(self, fault: Fault, is_active: bool = True) -> None:
+        """Replace the L1 provider's fault of the same kind. An amount of 0 removes it."""
+        if self._provider is None:
+            raise DevnetError("this devnet has no L1; start one with --l1 anvil", "usage")
+        async with self._lock:
+            self.faults[:] = [other for other in self.faults if other.kind != fault.kind]
+            if is_active and 0 not in (fault.fraction, fault.blocks):
+                self.faults.append(fault)
+            self._provider.faults = get_provider_faults(self.faults)
+            self._report(to_json(fault) if is_active else {"kind": "l1_outage_ended", "nodes": []})
+
     async def heal(self) -> None:
         async with self._lock:
             failing = [child for child in self._children if child.faults.has_disk_errors]
             self.faults.clear()
+            if self._provider is not None:
+                self._provider.faults = get_provider_faults(())
             self._report({"kind": "heal", "nodes": []})
             for child in failing:
                 # A node whose sync has just failed may still be shutting down, and would be left dead.

@@ -45,11 +45,30 @@ class _ClockSkew(_Node, frozen=True):
     seconds: Annotated[float, Meta(ge=-MAX_SKEW_SECONDS, le=MAX_SKEW_SECONDS)]
 
 
+class _L1Errors(StrictStruct, frozen=True):
+    fraction: Annotated[float, Meta(ge=0, le=1)]
+
+
+class _L1Loss(_L1Errors, frozen=True):
+    only: Annotated[str, Meta(max_length=64)] | None = None
+
+
+class _L1Blocks(StrictStruct, frozen=True):
+    blocks: Annotated[int, Meta(ge=0, le=10**9)]
+
+
+class _L1Outage(StrictStruct, frozen=True):
+    is_down: bool = True
+
+
 async def invoke(controller: FaultController, method: str, params: Params) -> object:
     """Run one method, or raise `RpcError`."""
 
     def degrade(kind: FaultKind) -> Callable[..., Awaitable[None]]:
         return lambda node, **amount: controller.degrade(Fault(kind, (node,), **amount))
+
+    def degrade_l1(kind: FaultKind) -> Callable[..., Awaitable[None]]:
+        return lambda only=None, **amount: controller.degrade_l1(Fault(kind, (), method=only, **amount))
 
     methods: dict[str, tuple[type[Any], Callable[..., Awaitable[None]]]] = {
         "fault_kill": (_Node, controller.kill),
@@ -62,6 +81,11 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_bandwidth": (_Bandwidth, degrade("bandwidth")),
         "fault_clock_skew": (_ClockSkew, degrade("clock_skew")),
         "fault_disk_errors": (_Node, degrade("disk_errors")),
+        "fault_l1_errors": (_L1Errors, degrade_l1("l1_errors")),
+        "fault_l1_log_limit": (_L1Blocks, degrade_l1("l1_log_limit")),
+        "fault_l1_loss": (_L1Loss, degrade_l1("l1_loss")),
+        "fault_l1_lag": (_L1Blocks, degrade_l1("l1_lag")),
+        "fault_l1_outage": (_L1Outage, lambda is_down: controller.degrade_l1(Fault("l1_outage", ()), is_down)),
         "fault_heal": (StrictStruct, controller.heal),
         "fault_list": (StrictStruct, trio.lowlevel.checkpoint),
         "node_add": (_Node, controller.add_node),

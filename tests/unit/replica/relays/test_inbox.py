@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
+from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, Deposit, Entry, ForcedItem, Segment, SegmentVote
-from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.relays.inbox_relay import MAX_SEGMENTS
-from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, at, make_genesis, make_payer, make_signer
+from tests.support.core import evm
+from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, VERIFY, at, make_genesis, make_payer, make_signer
 from tests.support.core.inbox import L1_KEYS, L1_SENDER, add_l1
 from tests.support.core.replicas import ReplicaCluster, assert_prefixes, is_executed, make_bundle
 
@@ -27,8 +30,8 @@ RECIPIENT = make_payer(0)
 
 
 class BridgeCluster(ReplicaCluster):
-    def __init__(self) -> None:
-        super().__init__(GENESIS, ())
+    def __init__(self, genesis: Genesis = GENESIS) -> None:
+        super().__init__(genesis, ())
         for index in range(4):
             self.start_validator(index)
 
@@ -111,7 +114,7 @@ def test_B4_minority_cannot_invent_a_deposit_and_learns_that_its_l1_differs() ->
 def test_B4_vote_with_an_invalid_signature_bans_its_sender() -> None:
     cluster, block = BridgeCluster(), make_block(deposit(5))
     cluster.finalize(block, (0,))
-    effects = cluster.handle(0, events.MessageReceived(1, SegmentVote(0, 0, block.inbox_hash, bytes(64))))
+    effects = cluster.handle(0, events.MessageReceived(1, SegmentVote(0, 1, block.inbox_hash, bytes(64))))
     assert [effect.peer for effect in effects if isinstance(effect, out.BanPeer)] == [1]
 
 
@@ -151,3 +154,87 @@ def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
     cluster.start_validator(0)  # It replays the log without an L1.
     assert [replica.engine.get_state_value(1, "kv/9/0") for replica in cluster.replicas.values()] == [1] * 4
     assert cluster.balances == {1}
+
+
+def test_B4_one_item_carries_the_entries_of_many_l1_blocks() -> None:
+    cluster, block = BridgeCluster(), None
+    for _ in range(MAX_SEGMENTS):
+        cluster.finalize(block := make_block(deposit(1), after=block))
+    cluster.run_to_balance(MAX_SEGMENTS)
+    # The first item may leave as soon as the first block has its votes.
+    assert sum(bool(each.block.decisions) for each in cluster.find(0, out.StoreExecution)) <= 2
+
+
+def test_B4_validators_that_have_read_different_amounts_certify_what_a_quorum_has_read() -> None:
+    cluster, block = BridgeCluster(), None
+    for readers in ((0, 1, 2, 3), (0, 1, 2), (0, 1), (0,)):
+        cluster.finalize(block := make_block(deposit(1), after=block), readers)
+    cluster.run_to_balance(2)
+    cluster.assert_ordering_continues()
+    assert cluster.balances == {2}
+    assert cluster.replicas[0].inbox.list_missing_signers() == [each.name for each in GENESIS.validators[2:]]
+
+
+SLICE_MS = 100
+LOOP = bytes.fromhex("5b5f56")
+EVM_GENESIS = add_l1(evm.make_evm_genesis(base=replace(GENESIS, parameters=replace(PARAMETERS, idle_ms=100))))
+
+
+class SlowEvmCluster(BridgeCluster):
+    """Takes `SLICE_MS` for each slice of EVM code, and has an account with ether on an EVM rollup."""
+
+    def __init__(self) -> None:
+        super().__init__(EVM_GENESIS)
+        self.block = make_block(Deposit(L1_SENDER, evm.ROLLUPS[evm.CHAIN_A], evm.ALICE.rjust(32, b"\0"), 10**12))
+        self.finalize(self.block)
+        self.run(30_000, lambda: all(each.inbox.executed_count for each in self.replicas.values()))
+        self._nonce = 0
+
+    def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
+        super()._post(index, SLICE_MS if isinstance(event, events.Continued) else delay_ms, event)
+
+    def submit_loop(self, gas: int) -> bytes:
+        """Submit a transaction that spends all its gas, and return its id."""
+        fields = {"nonce": self._nonce, "gas": gas, "max_fee_per_gas": 10**11, "data": LOOP}
+        item = evm.encode_plain(Transaction(chain_id=evm.CHAIN_A, sender=evm.ALICE, **fields))  # type: ignore[arg-type]
+        checked = check_item(item, EVM_GENESIS.item_rules, VERIFY)
+        assert isinstance(checked, EvmBundle)
+        self._nonce += 1
+        self.submit(0, checked)  # type: ignore[arg-type]
+        return checked.id
+
+    def add_deposits(self, count: int, readers: Iterable[int] = range(4)) -> None:
+        self.block = make_block(*[deposit(1)] * count, after=self.block)
+        self.finalize(self.block, readers)
+
+
+def test_B4_inbox_keeps_up_with_l1_blocks_that_come_faster_than_slow_transactions_run() -> None:
+    cluster = SlowEvmCluster()
+    for count in range(1, 41):
+        if count % 4 == 1:
+            last = cluster.submit_loop(1_000_000)  # It takes a second, which is four L1 blocks.
+        cluster.add_deposits(1)
+        cluster.run(cluster.now_ms + 250)
+        assert count - cluster.replicas[0].inbox.executed_count < MAX_SEGMENTS - 8
+    cluster.run(cluster.now_ms + 60_000, lambda: cluster.balances == {40} and not cluster.replicas[0].is_pending(last))
+    assert is_executed(cluster, last)
+
+
+def test_B4_ethereum_transactions_wait_while_the_inbox_lags() -> None:
+    cluster = SlowEvmCluster()
+    cluster.add_deposits(6 * 64)
+    cluster.run(cluster.now_ms + 30_000, lambda: cluster.replicas[0].inbox.is_lagging)
+    waiting = cluster.submit_loop(100_000)
+    cluster.run(cluster.now_ms + 30_000, lambda: cluster.replicas[0].inbox.executed_count > 5 * 64)
+    assert cluster.replicas[0].is_pending(waiting)
+    cluster.run(cluster.now_ms + 30_000, lambda: is_executed(cluster, waiting))
+    assert is_executed(cluster, waiting)
+
+
+def test_B7_backlog_without_a_quorum_of_readers_delays_no_ethereum_transaction() -> None:
+    cluster = SlowEvmCluster()
+    cluster.add_deposits(6 * 64, (0, 1))
+    cluster.run(cluster.now_ms + 100)
+    sent = cluster.submit_loop(100_000)
+    cluster.run(cluster.now_ms + 30_000, lambda: is_executed(cluster, sent))
+    assert (is_executed(cluster, sent), cluster.balances) == (True, {0})

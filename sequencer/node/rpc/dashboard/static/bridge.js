@@ -4,30 +4,37 @@ import { code, formatNumber, heightLink, html, render, statusLabel, table } from
 import { call } from "./rpc.js";
 
 const GWEI_PER_ETHER = 1_000_000_000n;
+const PROBLEM_LABELS = { freeze_near: "Freeze is near", inbox_stuck: "Inbox stuck", checkpoints_stuck: "Checkpoints stuck" };
 
 export async function updateBridge() {
   const bridge = await call("seq_bridgeStatus");
+  const { problems } = await call("seq_status");
+  const own = Object.entries(problems).filter(([problem]) => problem in PROBLEM_LABELS);
   document.getElementById("bridge-section").hidden = false;
   const anchored = bridge.anchored_epochs > 0;
   render(
     "bridge",
     table(
-      ["State", "Anchored height", "Inbox", "Deposited"],
+      ["State", "Anchored height", "Inbox", "Deposited", "Freezable in"],
       [[
-        describeState(bridge),
+        describeState(bridge, problems),
         anchored ? [heightLink(bridge.anchored_height), `, epoch ${formatNumber(bridge.anchored_epochs - 1)}`] : "none yet",
         describeInbox(bridge),
         `${formatEther(bridge.ether_deposited)} ether`,
+        formatDuration(bridge.reader?.freezable_in_seconds),
       ]],
     ),
+    ...own.map(([problem, text]) => html("p", { class: "note" }, code(problem), ` ${text}`)),
     html("p", { class: "note" }, "Contract ", code(bridge.contract.slice(0, 10)), ` on chain ${bridge.l1_chain_id}. `,
       bridge.is_frozen ? "Ether transfers above the anchored height are void." : "Only finalized L1 blocks count."),
   );
 }
 
-function describeState({ is_frozen: isFrozen, reader }) {
+function describeState({ is_frozen: isFrozen, reader }, problems) {
   if (isFrozen) return statusLabel("unhealthy", "Frozen");
   if (reader?.state === "halted") return statusLabel("unhealthy", "A finalized L1 block changed");
+  const problem = Object.keys(PROBLEM_LABELS).find((name) => name in problems);
+  if (problem) return statusLabel("unhealthy", PROBLEM_LABELS[problem]);
   if (reader?.state === "unavailable") return statusLabel("slow", "L1 unreachable");
   return statusLabel("healthy", "Open");
 }
@@ -35,6 +42,11 @@ function describeState({ is_frozen: isFrozen, reader }) {
 function describeInbox({ inbox_count: executed, reader }) {
   const waiting = (reader?.finalized_count ?? 0) - executed;
   return `${formatNumber(executed)} executed${waiting > 0 ? `, ${formatNumber(waiting)} waiting` : ""}`;
+}
+
+function formatDuration(seconds) {
+  if (seconds === null || seconds === undefined) return "-";
+  return seconds >= 3600 ? `${(seconds / 3600).toFixed(1)} h` : `${formatNumber(seconds)} s`;
 }
 
 /** Amounts are decimal strings, because they can exceed the precision of a number. */

@@ -1,0 +1,94 @@
+"""Deploy the settlement contract for `init`, so that no failure can leave a paid contract without its keys.
+
+A contract's address follows from the sender and the nonce. The network's files are therefore written before the
+transaction is sent, and a journal beside them marks the deployment as unfinished until it has been mined.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import trio
+
+from sequencer.api.genesis_file import read_genesis
+from sequencer.cli.common import CommandError
+from sequencer.cli.payments import guard_payment
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
+from sequencer.sdk.bridge import L1Client, PaymentJournal
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, prepare_deployment
+from sequencer.sdk.bridge.transactions import transact
+from sequencer.testing.devnet.directory import GENESIS_FILE, prepare_directory
+from sequencer.testing.devnet.l1 import check_settlement, name_contract
+from sequencer.testing.devnet.network import NetworkSpec
+
+JOURNAL_FILE = "deployment.json"
+_STEP = "deploy"
+
+
+def deploy_network(
+    directory: Path,
+    network: NetworkSpec,
+    write: Callable[[NetworkSpec], dict[str, object]],
+    urls: str,
+    key: bytes,
+    freeze_delay: int | None,
+    recovery_address: bytes,
+    as_json: bool,
+) -> dict[str, object]:
+    """Have `write` fill the empty directory with the settled network, deploy its contract, and return the result."""
+    check_settlement(network.genesis, freeze_delay)
+    prepare_directory(directory)
+
+    async def prepare() -> Transaction:
+        async with L1Client(urls) as l1:
+            validators = network.genesis.get_committee(0).validators
+            return await prepare_deployment(l1, key, validators, freeze_delay or DEFAULT_FREEZE_DELAY_SECONDS)
+
+    transaction = trio.run(prepare)
+    config = L1Config(transaction.chain_id or 0, transaction.created_address or b"")
+    result = write(name_contract(network, config, recovery_address))
+    with guard_payment(directory / JOURNAL_FILE, as_json) as journal:
+        try:
+            trio.run(_send, urls, key, transaction, journal)
+        except SequencerError:
+            if not journal.ids:  # The genesis names a contract that will never exist.
+                for entry in directory.iterdir():
+                    shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+            raise
+    return {**result, "contract": "0x" + config.contract.hex()}
+
+
+def resume_deployment(directory: Path, urls: str, key: bytes, as_json: bool) -> dict[str, object] | None:
+    """Finish the deployment of an earlier run and return the result, or return None if there is none."""
+    if not (directory / JOURNAL_FILE).exists():
+        return None
+    genesis = read_genesis(directory / GENESIS_FILE)
+    with guard_payment(directory / JOURNAL_FILE, as_json) as journal:
+        transaction = decode_transaction(journal.get(_STEP)[0])
+        if transaction.sender != get_address(key):
+            raise CommandError(f"--l1-key: the deployment was started by 0x{transaction.sender.hex()}")
+        try:
+            trio.run(_send, urls, key, transaction, journal)
+        except SequencerError as error:
+            if journal.ids:
+                raise
+            raise CommandError(f"{error}; delete {directory} and start again", "not_deployed") from None
+    contract = "0x" + (transaction.created_address or b"").hex()
+    return {"chain_id": "0x" + genesis.chain_id.hex(), "genesis": str(directory / GENESIS_FILE), "contract": contract}
+
+
+async def _send(urls: str, key: bytes, transaction: Transaction, journal: PaymentJournal) -> None:
+    offers = [transaction]
+
+    async def prepare() -> Transaction:
+        if not offers:  # Another nonce would give another address.
+            raise CommandError("another transaction of --l1-key took the nonce, so nothing was deployed; try again")
+        return offers.pop()
+
+    async with L1Client(urls) as l1:
+        l1.require_chain(transaction.chain_id or 0)
+        await transact(l1, key, prepare, journal, _STEP)

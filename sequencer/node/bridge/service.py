@@ -1,0 +1,104 @@
+"""Set up and run a node's L1 reader, relayer and bridge monitor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import trio
+from prometheus_client import CollectorRegistry
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.api.keys import read_hex_key
+from sequencer.api.l1_urls import resolve_urls
+from sequencer.node.bridge.monitor import Anchoring, BridgeMonitor
+from sequencer.node.bridge.reader import Deliver, L1Reader
+from sequencer.node.health import Problem
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import Home
+from sequencer.node.store.node_store import NodeStore
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
+from sequencer.protocol.primitives import Epoch
+from sequencer.replica.replica import Replica
+from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.l1 import L1Client, L1Error
+from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns, describe_report
+
+
+class BridgeService:
+    """The parts that the genesis and the `[l1]` settings call for, which may be none."""
+
+    def __init__(
+        self, home: Home, replica: Replica, store: NodeStore, registry: CollectorRegistry, log: FilteringBoundLogger
+    ) -> None:
+        """Raise `ConfigError` if the URLs or the relayer's key cannot be read."""
+        genesis, settings = home.genesis, home.config.l1
+        self._settings, self._replica, self._store, self._log = settings, replica, store, log
+        self._l1: L1Client | None = None
+        self.reader: L1Reader | None = None
+        self._relayer: Relayer | None = None
+        self._monitor: BridgeMonitor | None = None
+        if genesis.l1 is None:
+            return
+        if settings.url:
+            try:
+                self._l1 = L1Client(resolve_urls(settings.url, home.path))
+            except LocalError as error:
+                raise ConfigError("l1.url", str(error)) from None
+            contract = SettlementContract(self._l1, genesis.l1)
+            self.reader = L1Reader(contract, replica.inbox, log)
+            registry.register(self.reader)
+            if settings.relayer_key_file:
+                self._relayer = self._make_relayer(home, contract)
+        elif home.keys.is_validator:
+            log.warning(
+                "l1_not_configured", remedy="set l1.url, or this validator cannot sign deposits and forced items"
+            )
+        # Other nodes serve users, who need them most when the bridge fails, so load balancers must not drop them.
+        if settings.url or home.keys.is_validator:
+            epoch_seconds = genesis.parameters.epoch_ms / 1000
+            self._monitor = BridgeMonitor(
+                settings, epoch_seconds, replica.inbox, self._observe, self.reader, self._relayer
+            )
+
+    def _make_relayer(self, home: Home, contract: SettlementContract) -> Relayer:
+        settings = self._settings
+        try:
+            key = read_hex_key(home.path / settings.relayer_key_file)
+        except LocalError as error:
+            raise ConfigError("l1.relayer_key_file", str(error)) from None
+        budget = FeeBudget(settings.max_fee_gwei, settings.urgent_max_fee_gwei)
+        turns, validators = Turns(home.config.name, settings.turn_seconds), home.genesis.get_committee(0).validators
+        return Relayer(contract, key, validators, self._load_epoch_change, budget=budget, turns=turns)
+
+    async def _load_epoch_change(self, epoch: Epoch) -> EpochChange | None:
+        return await trio.to_thread.run_sync(self._store.reader.epoch_changes.get, epoch)
+
+    def _observe(self) -> Anchoring:
+        read = self._replica.engine.get_system_value
+        return Anchoring(
+            self._replica.committee.epoch, int(read(ANCHORED_EPOCHS_KEY) or 0), bool(read(BRIDGE_FROZEN_KEY))
+        )
+
+    def check_health(self) -> Iterator[tuple[Problem, str]]:
+        """Yield the bridge's health problems."""
+        return iter(()) if self._monitor is None else self._monitor.check()
+
+    async def run(self, deliver: Deliver) -> None:
+        """Read and relay until cancelled."""
+        if self._l1 is None or self.reader is None:
+            return
+        async with self._l1, trio.open_nursery() as nursery:
+            nursery.start_soon(self.reader.run, self._settings.poll_seconds, deliver)
+            if self._relayer is not None:
+                try:
+                    await self._relayer.run(self._report, self._settings.poll_seconds)
+                except L1Error as error:  # The contract is frozen.
+                    self._report(error)
+
+    def _report(self, report: PostedCheckpoint | SequencerError) -> None:
+        fields = describe_report(report)
+        (self._log.warning if isinstance(report, SequencerError) else self._log.info)(
+            str(fields.pop("event")), **fields
+        )

@@ -1,0 +1,118 @@
+"""Remember the signed transactions of one operation, so that repeating it after a crash does not pay twice."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple, Self
+
+import msgspec
+
+from sequencer.protocol.errors import LocalError
+
+
+class Signed(NamedTuple):
+    """A signed transaction of the L1 or of a rollup."""
+
+    id: bytes
+    data: bytes
+
+
+class PaymentJournal:
+    """The transactions of one operation, by step. A step has several if later ones have raised the fee.
+
+    An operation that finds a step in its journal sends those bytes again instead of signing new ones. Two deposits
+    that are both meant to be paid therefore need different journals, or a call to `clear` in between.
+    """
+
+    def __init__(self, announce: Callable[[bytes, bool], object] = lambda _id, _is_resumed: None) -> None:
+        """Keep the journal in memory. `announce` gets each id before it is sent, and whether it was signed earlier."""
+        self._announce = announce
+        self._path: Path | None = None
+        self._steps: dict[str, list[Signed]] = {}
+        self._announced: set[bytes] = set()
+
+    @classmethod
+    @contextmanager
+    def open(cls, path: Path, announce: Callable[[bytes, bool], object] = lambda *_: None) -> Iterator[Self]:
+        """Keep the journal in a file, which exists while it has entries.
+
+        Raises:
+            LocalError: Another process has opened the journal, or it is damaged.
+        """
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        lock_path = path.with_suffix(".lock")
+        with lock_path.open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                if not os.path.samestat(os.fstat(lock.fileno()), lock_path.stat()):
+                    raise BlockingIOError
+            except (BlockingIOError, FileNotFoundError):
+                raise LocalError(f"{path}: another process is making the same payment; wait for it") from None
+            try:
+                journal = cls(announce)
+                journal._load(path)
+                yield journal
+            finally:
+                lock_path.unlink(missing_ok=True)
+
+    @property
+    def ids(self) -> list[bytes]:
+        """The ids of all recorded transactions, oldest first."""
+        return [signed.id for versions in self._steps.values() for signed in versions]
+
+    def get(self, step: str) -> list[bytes]:
+        """Return the transactions that were recorded for a step."""
+        for signed in self._steps.get(step, ()):
+            if signed.id not in self._announced:
+                self._announced.add(signed.id)
+                self._announce(signed.id, True)
+        return [signed.data for signed in self._steps.get(step, ())]
+
+    def add(self, step: str, signed: Signed) -> None:
+        """Record a transaction durably. Call this before sending it."""
+        self._save({**self._steps, step: [*self._steps.get(step, ()), signed]})
+        self._announced.add(signed.id)
+        self._announce(signed.id, False)
+
+    async def remember(self, step: str, sign: Callable[[], Awaitable[Signed]]) -> bytes:
+        """Return the transaction of a step, after calling `sign` and recording the result if there is none yet."""
+        if step not in self._steps:
+            self.add(step, await sign())
+        return self.get(step)[0]
+
+    def discard(self, step: str) -> None:
+        """Forget a step whose transactions can no longer take effect."""
+        self._save({name: versions for name, versions in self._steps.items() if name != step})
+
+    def clear(self) -> None:
+        """Forget everything, once the operation's result has been reported."""
+        self._save({})
+
+    def _load(self, path: Path) -> None:
+        self._path = path
+        try:
+            self._steps = msgspec.json.decode(path.read_bytes(), type=dict[str, list[Signed]])
+        except FileNotFoundError:
+            pass
+        except msgspec.DecodeError:
+            raise LocalError(f"{path} is damaged; check the account's transactions, and then delete it") from None
+
+    def _save(self, steps: dict[str, list[Signed]]) -> None:
+        if self._path is not None and not steps:
+            self._path.unlink(missing_ok=True)
+        elif self._path is not None:
+            with (temporary := self._path.with_suffix(".tmp")).open("wb") as file:
+                file.write(msgspec.json.encode(steps))
+                file.flush()
+                os.fsync(file.fileno())
+            temporary.replace(self._path)
+            directory = os.open(self._path.parent, os.O_RDONLY)
+            try:
+                os.fsync(directory)
+            finally:
+                os.close(directory)
+        self._steps = steps

@@ -1,0 +1,252 @@
+"""Send a transaction to the L1 so that it is paid at most once, whatever becomes of the answers.
+
+All checks run before the transaction is signed. From then on, only the same bytes or a replacement with the same nonce
+are sent, until a receipt appears or a block proves that another transaction has taken the nonce.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+import anyio
+from msgspec.structs import replace
+
+from sequencer.api.encoding import to_hex
+from sequencer.api.ethereum import Data, Quantity
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address, sign_transaction
+from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.bridge.l1 import Failure, L1Client, L1Error, L1Receipt, Poller, classify_failure, get_cause
+from sequencer.sdk.errors import ResponseError
+
+DEFAULT_MINING_SECONDS = 120.0
+GAS_MARGIN = 40_000
+"""Added to an estimate, because another transaction may come first and leave two storage slots empty."""
+FIRST_RESEND_SECONDS = 2.0
+MAX_SIGNINGS = 4
+RECENT_BLOCKS = 64
+"""Every Ethereum node keeps the state of this many blocks, and a server in service lags by fewer."""
+OLD_RECEIPT_LOOKUPS = 8
+
+_KNOWN = re.compile(r"already (known|imported|in|exists)|known transaction|alreadyknown")
+_NONCE_USED = re.compile(r"nonce (is )?too low|oldnonce")
+_REFUSAL = re.compile(r"underpriced|replacement|insufficient funds|fee|gas|invalid sender|oversized")
+
+
+class UnconfirmedError(L1Error):
+    """A transaction may have been sent, and may still be mined. Pass `transactions` to `wait_for_receipt` to go on."""
+
+    def __init__(self, transactions: Sequence[Transaction], problem: str) -> None:
+        name = to_hex(transactions[-1].hash)
+        super().__init__(f"the L1 transaction {name} is not confirmed{problem}; it may still be mined", "not_mined")
+        self.transactions = tuple(transactions)
+
+
+class Fees(NamedTuple):
+    """The fees of an EIP-1559 transaction, in wei per gas."""
+
+    max_fee: int
+    tip: int
+
+    def outbid(self, pending: Fees) -> Fees:
+        """Raise both fees above those of `pending`, by more than the tenth that nodes demand of a replacement."""
+        tip = max(self.tip, pending.tip * 9 // 8 + 1)
+        return Fees(max(self.max_fee, pending.max_fee * 9 // 8 + 1, tip), tip)
+
+
+def get_fees(transaction: Transaction) -> Fees:
+    """Return the fees that a transaction offers."""
+    return Fees(transaction.max_fee_per_gas, transaction.max_priority_fee_per_gas)
+
+
+def sign_with_fees(transaction: Transaction, fees: Fees, key: bytes) -> Transaction:
+    """Return the transaction with other fees and a new signature."""
+    return sign_transaction(replace(transaction, max_fee_per_gas=fees.max_fee, max_priority_fee_per_gas=fees.tip), key)
+
+
+async def suggest_fees(l1: L1Client, base_fee: int) -> Fees:
+    """Return fees that survive a doubling of the base fee."""
+    tip = await l1.query(Quantity, "eth_maxPriorityFeePerGas")
+    return Fees(2 * base_fee + tip, tip)
+
+
+async def prepare_transaction(
+    l1: L1Client, key: bytes, to: bytes, data: bytes, value: int = 0, *, replacing: Fees | None = None
+) -> Transaction:
+    """Check and sign a transaction without sending it. An empty `to` creates a contract.
+
+    By default it follows the sender's pending transactions. With `replacing`, it has those fees and takes the place of
+    the first pending one, if there is any.
+
+    Raises:
+        ResponseError: The call would revert.
+        L1Error: The sender cannot pay for it.
+    """
+    sender, head = get_address(key), await l1.get_head()
+    balance = await l1.get_balance(sender, head.number)
+    _check_balance(sender, balance, value + 1)
+    call = {"from": sender, "data": data, "value": hex(value)} | ({"to": to} if to else {})
+    gas = await l1.query(Quantity, "eth_estimateGas", call, hex(head.number)) + GAS_MARGIN
+    fees = replacing or await suggest_fees(l1, head.base_fee_per_gas)
+    _check_balance(sender, balance, value + gas * fees.max_fee)
+    nonce = await l1.get_nonce(sender, head.number)
+    if replacing is None:
+        nonce = max(nonce, await l1.query(Quantity, "eth_getTransactionCount", sender, "pending"))
+    unsigned = Transaction(chain_id=await l1.get_chain_id(), nonce=nonce, gas=gas, to=to, value=value, data=data)
+    return sign_with_fees(unsigned, fees, key)
+
+
+def _check_balance(sender: bytes, balance: int, needed: int) -> None:
+    if balance < needed:
+        problem = f"{to_hex(sender)} has {balance} wei on the L1, but needs at least {needed} wei, including gas"
+        raise L1Error(f"{problem}; fund it or use another key", "insufficient_funds")
+
+
+async def broadcast(l1: L1Client, transaction: Transaction) -> bool:
+    """Send a transaction. Return False if an endpoint says that its nonce is used, which may be by this transaction.
+
+    A return does not prove that the transaction has arrived, so `wait_for_receipt` sends it again.
+
+    Raises:
+        L1Error: An endpoint has refused it, and no earlier attempt of this call can have arrived.
+    """
+    is_exposed = False
+
+    async def attempt() -> ResponseError | None:
+        nonlocal is_exposed
+        try:
+            await l1.query_once(Data, "eth_sendRawTransaction", transaction.raw)
+        except SequencerError as error:
+            failure, text = classify_failure(error), get_cause(error)
+            if isinstance(error, ResponseError) and failure is not Failure.RATE_LIMIT:
+                if _KNOWN.search(text):
+                    return None
+                if _NONCE_USED.search(text) or _REFUSAL.search(text):
+                    return error
+            is_exposed |= failure is not Failure.RATE_LIMIT and error.check not in ("connect", "l1.chain_id")
+            raise
+        return None
+
+    try:
+        refusal = await l1.retry(attempt)
+    except SequencerError:
+        return True
+    if refusal is not None and _NONCE_USED.search(get_cause(refusal)):
+        return False
+    if refusal is not None and not is_exposed:
+        is_underpriced = re.search("underpriced|replacement", get_cause(refusal))
+        raise L1Error(
+            f"the L1 refused the transaction: {refusal.message}", "underpriced" if is_underpriced else "refused"
+        )
+    return True
+
+
+async def wait_for_receipt(
+    l1: L1Client, transactions: Sequence[Transaction], seconds: float = DEFAULT_MINING_SECONDS
+) -> L1Receipt:
+    """Wait until one of some transactions with the same nonce is mined, and send the last one again from time to time.
+
+    Raises:
+        UnconfirmedError: Time ran out.
+        L1Error: The transaction failed with the reason `reverted`, or another one took its nonce, which is `replaced`.
+    """
+    poller, resend_at, problem = Poller(), FIRST_RESEND_SECONDS, f" after {seconds:g} s"
+    with anyio.move_on_after(seconds):
+        while True:
+            receipt, is_replaced = None, False
+            try:
+                receipt = await find_receipt(l1, transactions)
+                if receipt is None and poller.elapsed >= resend_at:
+                    resend_at = 2 * poller.elapsed
+                    is_replaced = await _is_replaced(l1, transactions)
+                    if not is_replaced:
+                        await broadcast(l1, transactions[-1])
+            except SequencerError as error:  # Giving up would invite a second payment.
+                problem = f" ({error})"
+            name = f"the L1 transaction {to_hex(receipt.transaction_hash if receipt else transactions[-1].hash)}"
+            if is_replaced:
+                raise L1Error(f"{name} will never be mined, because another one has taken its nonce", "replaced")
+            if receipt is not None and receipt.status != 1:
+                raise L1Error(f"{name} reverted and cost only its gas; another one may have come first", "reverted")
+            if receipt is not None:
+                return receipt
+            await poller.sleep()
+    raise UnconfirmedError(transactions, problem)
+
+
+async def find_receipt(l1: L1Client, transactions: Sequence[Transaction]) -> L1Receipt | None:
+    """Return the receipt of whichever of the transactions has been mined."""
+    for transaction in reversed(transactions):
+        if (receipt := await l1.get_receipt(transaction.hash)) is not None:
+            return receipt
+    return None
+
+
+async def _is_replaced(l1: L1Client, transactions: Sequence[Transaction]) -> bool:
+    """Return whether another transaction has used the nonce. A missing receipt alone may be due to a server's lag."""
+    sender, nonce = transactions[0].sender, transactions[0].nonce
+    used = (await l1.get_head()).number
+    if await l1.get_nonce(sender, used) <= nonce:
+        return False
+    unused = max(0, used - RECENT_BLOCKS)
+    if await l1.get_nonce(sender, unused) > nonce:
+        for _ in range(OLD_RECEIPT_LOOKUPS):
+            l1.switch_endpoint()
+            if await find_receipt(l1, transactions) is not None:
+                return False
+        return True
+    while used - unused > 1:
+        middle = (unused + used) // 2
+        unused, used = (unused, middle) if await l1.get_nonce(sender, middle) > nonce else (middle, used)
+    return {each.hash for each in transactions}.isdisjoint((await l1.get_block(used)).transactions)
+
+
+async def transact(
+    l1: L1Client,
+    key: bytes,
+    prepare: Callable[[], Awaitable[Transaction]],
+    journal: PaymentJournal,
+    step: str,
+    seconds: float = DEFAULT_MINING_SECONDS,
+) -> L1Receipt:
+    """Send the transaction that `prepare` returns and wait for it, unless the journal has an earlier one for the step.
+
+    Raises:
+        UnconfirmedError: The transaction may still be mined, and stays in the journal.
+        SequencerError: Nothing has been paid, except the gas of a transaction that reverted.
+    """
+    signings = 0
+    while True:
+        versions, is_stale = [decode_transaction(raw) for raw in journal.get(step)], False
+        try:
+            if versions:
+                with suppress(SequencerError):
+                    await _resume(l1, key, versions, journal, step)
+            else:
+                versions, signings = [await prepare()], signings + 1
+                journal.add(step, Signed(versions[0].hash, versions[0].raw))
+                is_stale = not await broadcast(l1, versions[0])
+            return await wait_for_receipt(l1, versions, seconds)
+        except UnconfirmedError:
+            raise
+        except L1Error as error:
+            journal.discard(step)
+            # A server that lags reports a nonce that is taken. A later replacement may be the user's own payment.
+            has_wrong_nonce = error.reason == "underpriced" or (is_stale and error.reason == "replaced")
+            if not has_wrong_nonce or signings >= MAX_SIGNINGS:
+                raise
+
+
+async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal: PaymentJournal, step: str) -> None:
+    """Send a recorded transaction again. Append a replacement to `versions` if the base fee has outgrown it."""
+    head, last = await l1.get_head(), versions[-1]
+    if await l1.get_nonce(last.sender, head.number) > last.nonce:
+        return
+    if last.max_fee_per_gas < head.base_fee_per_gas:
+        last = sign_with_fees(last, (await suggest_fees(l1, head.base_fee_per_gas)).outbid(get_fees(last)), key)
+        journal.add(step, Signed(last.hash, last.raw))
+        versions.append(last)
+    await broadcast(l1, last)

@@ -1,0 +1,152 @@
+"""The L1 client's retries and secrecy, the journal and the relayer's arithmetic, without a chain."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from trio.testing import MockClock
+
+from sequencer.api.l1_urls import redact_urls, resolve_urls
+from sequencer.node.home.config_file import ConfigError, parse_config
+from sequencer.protocol.committee import Validator
+from sequencer.protocol.errors import LocalError, SequencerError, VerificationError
+from sequencer.sdk.bridge import FeeBudget, L1Client, PaymentJournal
+from sequencer.sdk.bridge.journal import Signed
+from sequencer.sdk.bridge.l1 import Failure, Poller, classify_failure
+from sequencer.sdk.bridge.relayer import Turns
+from sequencer.sdk.bridge.transactions import Fees
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.transport import Endpoint
+
+URL = "http://user:SECRET1@a:1/v2/SECRET2?key=SECRET3"
+
+
+def serve(monkeypatch: pytest.MonkeyPatch, answer: Callable[[str, str], object]) -> list[tuple[str, str]]:
+    """Answer all calls by host and method. Return the list that records them."""
+    calls = []
+
+    async def call(self: Endpoint, method: str, _parameters: object) -> Any:
+        calls.append((self.url.split("/")[2].split(":")[0], method))
+        if isinstance(result := answer(*calls[-1]), Exception):
+            raise result
+        return result
+
+    monkeypatch.setattr(Endpoint, "call", call)
+    return calls
+
+
+async def test_endpoints_that_are_down_or_of_another_chain_are_skipped_until_they_recover(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    chains: dict[str, object] = {"a": UnreachableError("refused", check="connect"), "b": "0x5", "c": "0x1"}
+    calls = serve(monkeypatch, lambda host, method: chains[host] if method == "eth_chainId" else host)
+    async with L1Client("http://a, http://b http://c") as l1:
+        l1.require_chain(1)
+        assert await l1.call("method", []) == "c"
+        chains |= {"a": "0x5", "c": "0x5"}
+        l1.require_chain(1)
+        with pytest.raises(VerificationError):
+            await l1.call("method", [])
+        chains["b"] = "0x1"
+        assert await l1.call("method", []) == "b"
+    assert [host for host, method in calls if method == "method"] == ["c", "b"]
+
+
+async def test_rate_limit_is_retried_with_growing_delays_but_a_revert_is_not(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    answers = ["0x1", *[ResponseError(429, "slow down", {})] * 5, "ok", ResponseError(3, "execution reverted", {})]
+    serve(monkeypatch, lambda *_: answers.pop(0))
+    async with L1Client("http://a") as l1:
+        started = trio.current_time()
+        assert await l1.call("method", []) == "ok"
+        assert trio.current_time() - started > 2
+        with pytest.raises(ResponseError):
+            await l1.call("method", [])
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (ResponseError(-32005, "query returned more than 10000 results", {}), Failure.REFUSED),
+        (ResponseError(-32005, "project ID request rate exceeded", {}), Failure.RATE_LIMIT),
+        (UnreachableError("http://a: eth_getLogs: HTTP 429 Too Many Requests"), Failure.RATE_LIMIT),
+        (UnreachableError("http://quota.example: eth_getLogs: HTTP 502 Bad Gateway"), Failure.UNAVAILABLE),
+        (UnreachableError("too large", check="response.size"), Failure.REFUSED),
+    ],
+)
+def test_rate_limits_are_told_from_range_limits(error: SequencerError, expected: Failure) -> None:
+    assert classify_failure(error) is expected
+
+
+@pytest.mark.parametrize(
+    "answer", [ResponseError(-32000, "the key SECRET2 is invalid", {"data": URL}), UnreachableError(f"moved to {URL}")]
+)
+async def test_errors_omit_the_secrets_that_a_server_quotes(monkeypatch: pytest.MonkeyPatch, answer: Exception) -> None:
+    serve(monkeypatch, lambda *_: answer)
+    async with L1Client(URL, attempts=1) as l1:
+        with pytest.raises(SequencerError) as raised:
+            await l1.get_chain_id()
+    shown = "".join(traceback.format_exception(raised.value)) + repr(vars(raised.value))
+    assert ("http://a:1" in shown, "SECRET" in shown) == (True, False)
+
+
+@pytest.mark.parametrize("line", [f'url = "{URL}', 'url = "htp://a/SECRET"', 'url = "http://a:SECRET/"'])
+def test_invalid_setting_is_reported_without_the_url(line: str) -> None:
+    with pytest.raises(ConfigError) as raised:
+        parse_config(f'name = "a"\n[l1]\n{line}\n'.encode(), "validator")
+    assert "SECRET" not in str(raised.value)
+
+
+def test_urls_come_from_the_environment_and_from_files(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("PROVIDERS", "https://b/key,https://c")
+    (tmp_path / "urls").write_text(f"{URL}\n")
+    urls = resolve_urls("env:PROVIDERS, file:urls", tmp_path)
+    assert (urls, redact_urls(" ".join(urls))) == (
+        ["https://b/key", "https://c", URL],
+        "https://b https://c http://a:1",
+    )
+    for invalid in ("env:UNSET_PROVIDERS", "file:missing", ""):
+        with pytest.raises(LocalError):
+            resolve_urls(invalid, tmp_path)
+
+
+async def test_long_wait_polls_rarely(autojump_clock: MockClock) -> None:
+    poller, polls = Poller(), 0
+    while poller.elapsed < 120:
+        await poller.sleep()
+        polls += 1
+    assert polls < 45
+
+
+def test_journal_survives_its_process_and_admits_one_at_a_time(tmp_path: Path) -> None:
+    path = tmp_path / "payment.json"
+    with PaymentJournal.open(path) as journal:
+        journal.add("deposit", Signed(b"id", b"raw"))
+        with pytest.raises(LocalError), PaymentJournal.open(path):
+            pass
+    with PaymentJournal.open(path) as journal:
+        assert journal.get("deposit") == [b"raw"]
+        journal.clear()
+    assert not list(tmp_path.iterdir())
+
+
+def test_replacement_exceeds_both_fees_even_if_the_suggested_tip_is_zero() -> None:
+    assert Fees(10, 0).outbid(Fees(800, 0)) == Fees(901, 1)
+    assert Fees(2_000, 5).outbid(Fees(800, 80)) == Fees(2_000, 91)
+
+
+def test_fee_cap_rises_between_a_quarter_and_three_quarters_of_the_freeze_delay() -> None:
+    caps = [FeeBudget(10, 1_000).get_cap(waited) // 10**9 for waited in (0, 0.25, 0.5, 0.75, 2)]
+    assert caps == [10, 10, 100, 1_000, 1_000]
+
+
+def test_validators_have_distinct_turns_and_each_goes_first_in_some_epoch() -> None:
+    validators = [Validator(name, bytes(32), 1) for name in "abc"]
+    delays = [[Turns(name, 100).get_delay(epoch, validators) for name in "abcz"] for epoch in range(3)]
+    assert delays == [[50, 150, 250, 350], [250, 50, 150, 350], [150, 250, 50, 350]]
