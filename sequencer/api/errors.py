@@ -198,6 +198,7 @@ _FAILURES = {
     "HALT": "the transaction ran out of gas or halted",
     "INSUFFICIENT": "the balance is too low",
     "NOT_ALLOWED": "the validator set is closed, and the genesis does not list the account",
+    "NOT_JAILED": "the account is not jailed",
     "NO_BRIDGE": "the rollup has no bridge to an L1",
     "REVERT": "the transaction reverted",
     "REVERTED": "the transaction reverted",

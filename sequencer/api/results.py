@@ -577,6 +577,12 @@ class StakeInfo(Struct, frozen=True):
     bonded: Amount
     unbonding: Amount
     is_slashed: bool
+    is_offline: bool
+    """Whether its validator had missed most of its views when the last epoch ended (K5)."""
+    is_jailed: bool
+    """Whether it is left out of elections until it sends `unjail` (K5)."""
+    counted: Amount
+    """The part of its stake that gives it power in the next epoch (K1)."""
     power: int
     next_power: int
     """The power in the next epoch. A change of stake shows here only after the current epoch has ended (E1)."""

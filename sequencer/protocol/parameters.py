@@ -126,7 +126,7 @@ class Parameters(WireStruct, frozen=True):
     unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
     """How long stake can still be slashed after its validator's last epoch (K4)."""
     jail_min_views: Annotated[int, Meta(ge=1, le=10**9)] = 32
-    """A validator is jailed only on the evidence of at least this many views that it led (K1)."""
+    """A validator is jailed only on the evidence of at least this many views that it led (K5)."""
 
     @property
     def evm_block_gas_limit(self) -> int:

@@ -173,6 +173,7 @@ class SyncClient(BlockingProxy[Client]):
     pay = _blocking(Client.pay)
     bond = _blocking(Client.bond)
     unbond = _blocking(Client.unbond)
+    unjail = _blocking(Client.unjail)
     set_keys = _blocking(Client.set_keys)
     set_exit = _blocking(Client.set_exit)
     withdraw = _blocking(Client.withdraw)

@@ -29,6 +29,7 @@ from sequencer.protocol.items.bundle import (
     SET_EXIT,
     SET_KEYS,
     UNBOND,
+    UNJAIL,
     WITHDRAW,
     AccessMode,
     AccessSet,
@@ -161,6 +162,10 @@ class BundleBuilder:
     def add_unbond(self, payer: Account | Address, amount: int) -> BundleBuilder:
         """Append a system operation that starts to unbond `amount` of the payer's stake (K4)."""
         return self.add_system_operation(payer, operation(UNBOND, amount))
+
+    def add_unjail(self, payer: Account | Address) -> BundleBuilder:
+        """Append a system operation that lets the payer's jailed validator be elected again (K5)."""
+        return self.add_system_operation(payer, operation(UNJAIL))
 
     def add_registration(self, payer: Account | Address, registration: Registration) -> BundleBuilder:
         """Append a system operation that registers the keys and hosts of the payer's validator (K2)."""

@@ -286,6 +286,10 @@ class Client(RpcCaller):
         """Start to return stake to the fee balance. This restarts the period for stake that is unbonding (K4)."""
         return await self.transact(BundleBuilder(self.genesis).add_unbond(account, amount), account, channel=channel)
 
+    async def unjail(self, account: Account, *, channel: int = 0) -> VerifiedReceipt:
+        """Let a validator that was jailed for being offline be elected again (K5)."""
+        return await self.transact(BundleBuilder(self.genesis).add_unjail(account), account, channel=channel)
+
     async def set_keys(self, account: Account, registration: Registration, *, channel: int = 0) -> VerifiedReceipt:
         """Register the result of `make_registration`. It applies from the epoch after the next one (K2)."""
         builder = BundleBuilder(self.genesis).add_registration(account, registration)

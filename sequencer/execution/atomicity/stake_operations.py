@@ -1,4 +1,4 @@
-"""The system operations of staking, and the movements of fee units between stakes and fee balances (K1-K4)."""
+"""The system operations of staking, and the movements of fee units between stakes and fee balances (K1-K5)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from sequencer.execution.atomicity.system_state import BURNED_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.registry import register
+from sequencer.execution.staking.service import unjail
 from sequencer.execution.staking.slashing import slash
 from sequencer.execution.staking.unbonding import StakingRules, release_stakes, start_unbonding
 from sequencer.protocol.chain.staking import Registration
@@ -17,7 +18,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.accusation import Accusation, Offence
 from sequencer.protocol.items.assets import make_fee_balance_key
-from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND
+from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND, UNJAIL
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address
 from sequencer.protocol.state.journal import Journal
@@ -35,7 +36,7 @@ from sequencer.vm.interface import BlockContext
 
 def make_stake_operations(rules: StakingRules) -> OperationTable:
     """Return the staking operations of the system VM."""
-    operations = {BOND: _bond, UNBOND: _unbond, SET_KEYS: _set_keys, ACCUSE: _accuse}
+    operations = {BOND: _bond, UNBOND: _unbond, SET_KEYS: _set_keys, UNJAIL: _unjail, ACCUSE: _accuse}
     return {name: partial(operation, rules) for name, operation in operations.items()}
 
 
@@ -67,6 +68,13 @@ def _set_keys(rules: StakingRules, context: LegContext, arguments: tuple[Value, 
     _check_allowed(rules, context.signer)
     _read_unslashed(context)
     register(context.journal, context.signer, registration)
+    update_candidate(context.journal, context.signer, rules.stake_unit)
+
+
+def _unjail(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
+    expect_count(arguments, 0)
+    _read_unslashed(context)
+    unjail(context.journal, context.signer)
     update_candidate(context.journal, context.signer, rules.stake_unit)
 
 

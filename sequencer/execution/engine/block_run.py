@@ -18,6 +18,7 @@ from sequencer.execution.engine.commitments import BlockLeaves
 from sequencer.execution.engine.decryption import BlockDecryption, DecryptionRound
 from sequencer.execution.engine.epoch_end import end_epoch, record_ether_claims
 from sequencer.execution.messaging.outbox import OutboxTracker
+from sequencer.execution.staking.service import record_skipped_views
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
@@ -225,6 +226,8 @@ class BlockRun:
         for rollup, vm in self.vms.items():
             vm.end_block(self._context)
             self._flush(rollup)
+        if self.header.view > self.header.parent_view + 1:
+            record_skipped_views(self._system, self._committees.get_committee(self.header.epoch), self.header)
         self._outboxes.close_height(self.header.height, self._system)
         self._flush(SYSTEM_NAMESPACE)
         if self.claims is not None:

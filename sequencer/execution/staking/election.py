@@ -1,99 +1,189 @@
-"""Elect the committee of epoch e + 2 from the stakes at the end of epoch e (E1, K1).
+"""Elect the committee of epoch e + 2 from the stakes at the end of epoch e (E1, K1, K5).
 
-An incumbent is an account in the committee of epoch e + 1. Any other candidate is a newcomer.
+An incumbent is an account in the committee of epoch e + 1. Any other candidate is a newcomer. A member's power is
+proportional to its *counted* stake. That consists of its *proven* stake, with which it has been seen to sign, and its
+part of a budget for unproven stake. A *full* member has a proven stake of at least `stake_unit`.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from typing import NamedTuple
+from math import gcd
 
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates, write_candidates
 from sequencer.execution.staking.committees import read_committee
+from sequencer.execution.staking.service import assess, count_leaders, make_service_key, read_service
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.staking import KeyRole
+from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES, MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES
 from sequencer.protocol.primitives import Address
 from sequencer.protocol.state.journal import Journal
 
-MAX_TOTAL_POWER = 256
 MIN_COMMITTEE_SIZE = 4
 """The smallest committee that tolerates a fault."""
-
-
-class ElectionLimits(NamedTuple):
-    """The bounds on a committee. The genesis committee always satisfies them."""
-
-    stake_unit: int
-    min_size: int
-    max_size: int
-    max_power: int
-
-
-def get_election_limits(genesis: Genesis) -> ElectionLimits:
-    """Return a network's limits. Each lane's share of memory must hold the largest batch (L3)."""
-    parameters, committee = genesis.parameters, genesis.committee
-    return ElectionLimits(
-        parameters.stake_unit,
-        min(MIN_COMMITTEE_SIZE, committee.size),
-        min(MAX_COMMITTEE_SIZE, MAX_LANES_MEMORY_BYTES // (parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES)),
-        max(MAX_TOTAL_POWER, committee.total_power),
-    )
-
-
-def assign_powers(stakes: Mapping[Address, int], sitting: Committee, limits: ElectionLimits) -> dict[Address, int]:
-    """Return the power of each account that its bonded stake elects. Departures that must wait are not included."""
-    incumbents = {validator.account for validator in sitting.validators}
-    # Newcomers are measured in the incumbents' unit, or a large one would dilute them before it has served.
-    unit = _find_unit([stakes.get(account, 0) for account in incumbents], limits.stake_unit, limits)
-    budget = max(1, sitting.fault_power)
-    counted: dict[Address, int] = {}
-    for account in sorted(stakes, key=lambda each: (-stakes[each], each not in incumbents, each)):
-        stake = stakes[account] if account in incumbents else min(stakes[account], budget * unit)
-        if stake >= unit and len(counted) < limits.max_size:
-            counted[account] = stake
-            budget -= 0 if account in incumbents else stake // unit
-    unit = _find_unit(counted.values(), unit, limits)
-    return {account: stake // unit for account, stake in counted.items() if stake >= unit}
-
-
-def _find_unit(stakes: Collection[int], lowest: int, limits: ElectionLimits) -> int:
-    """Return the smallest unit from `lowest` at which the power, with that of waiting departures, is in the limit."""
-
-    def fits(unit: int) -> bool:
-        waiting = limits.min_size - sum(stake >= unit for stake in stakes)
-        return sum(stake // unit for stake in stakes) + max(waiting, 0) <= limits.max_power
-
-    if fits(lowest):
-        return lowest
-    return lowest + bisect_left(range(lowest, max(stakes) // 2 + 1), True, key=fits)
+PROVEN_PER_UNPROVEN = 4
+"""Unproven stake is at most a quarter of the proven stake, which is a fifth of the power."""
 
 
 def elect(system: Journal, genesis: Genesis, closing: BlockHeader) -> tuple[Validator, ...]:
     """Return the validators of the epoch after the next one in order of id, and record their service."""
-    limits, epoch = get_election_limits(genesis), closing.epoch + 2
-    sitting = read_committee(system.get, genesis, closing.epoch + 1)
-    incumbents = {each.account: ledger.read_stake(system.get, each.account) for each in sitting.validators}
-    # Incumbents compete even if short-lived bonds have pushed them out of the table.
-    stakes = read_candidates(system.get) | {account: stake.bonded for account, stake in incumbents.items()}
-    write_candidates(system, stakes, limits.stake_unit)
-    powers = assign_powers(stakes, sitting, limits)
-    leavers = [account for account, stake in incumbents.items() if account not in powers and not stake.is_slashed]
-    leavers.sort(key=lambda account: -incumbents[account].bonded - incumbents[account].unbonding)
-    for account in leavers[: max(limits.min_size - len(powers), 0)]:
-        powers[account] = 1
-        held = incumbents[account]._replace(end_epoch=epoch + 1, ended_ms=0)
-        system.set(ledger.make_stake_key(account), held.to_bytes())
-    registered = filter(None, (ledger.read_validator(system.get, account) for account in powers))
-    elected = [replace(each, power=powers[each.account]) for each in sorted(registered, key=lambda each: each.id)]
-    validators = tuple(elected) or sitting.validators  # Everyone has been slashed, and a committee cannot be empty.
-    _record_service(system, validators, read_committee(system.get, genesis, closing.epoch), closing)
+    ended, sitting = (read_committee(system.get, genesis, closing.epoch + each) for each in (0, 1))
+    validators = _Election(system, genesis, ended, sitting).run(closing)
+    _record_service(system, validators, ended, closing)
     system.set(ledger.EPOCH_KEY, closing.epoch + 1)
     return validators
+
+
+def scale_to_powers(counted: Mapping[Address, int], stake_unit: int) -> dict[Address, int]:
+    """Return powers in the exact proportion of the stakes, unless the largest would then exceed 32 bits."""
+    divisor, largest = gcd(stake_unit, *counted.values()), max(counted.values(), default=0)
+    if largest // divisor > U32_MAX:
+        divisor = -(-largest // U32_MAX)
+    return {account: max(1, stake // divisor) for account, stake in counted.items()}
+
+
+class _Election:
+    """One election. Each private method is a step of the rule K1."""
+
+    def __init__(self, system: Journal, genesis: Genesis, ended: Committee, sitting: Committee) -> None:
+        parameters = genesis.parameters
+        self._system, self._ended, self._sitting = system, ended, sitting
+        self._unit, self._min_views = parameters.stake_unit, parameters.jail_min_views
+        self._min_size = min(MIN_COMMITTEE_SIZE, genesis.committee.size)
+        # Each lane's share of memory must hold the largest batch (L3).
+        lanes = MAX_LANES_MEMORY_BYTES // (parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES)
+        self._max_size = min(MAX_COMMITTEE_SIZE, lanes)
+        self._incumbents = {each.account: each for each in sitting.validators}
+        self._stakes = {account: ledger.read_stake(system.get, account) for account in self._incumbents}
+        # Incumbents compete even if short-lived bonds have pushed them out of the table.
+        self._bonded = read_candidates(system.get) | {account: stake.bonded for account, stake in self._stakes.items()}
+        ended_keys = {each.account: each.public_key for each in ended.validators}
+        self._services = {account: read_service(system.get, account) for account in (*ended_keys, *self._bonded)}
+        self._observed = {
+            each.account for each in sitting.validators if ended_keys.get(each.account) == each.public_key
+        }
+        """The incumbents whose key has served in the epoch that ends."""
+
+    def run(self, closing: BlockHeader) -> tuple[Validator, ...]:
+        write_candidates(self._system, self._bonded, self._unit)
+        self._jail(self._assess_members(closing))
+        proven = self._retain_incumbents()
+        members = self._change_keys(proven)
+        counted = self._add_unproven(proven, members)
+        for account, service in self._services.items():
+            # If everyone has been slashed the committee repeats, because it cannot be empty.
+            stake = counted.get(account, 0) if counted else service.next
+            changed = service._replace(proven=min(service.proven, stake), current=service.next, next=stake)
+            if changed != read_service(self._system.get, account):
+                self._system.set(make_service_key(account), changed.to_bytes())
+        elected = [
+            replace(members.get(account) or self._read_registration(account), power=power)
+            for account, power in scale_to_powers(counted, self._unit).items()
+        ]
+        return tuple(sorted(elected, key=lambda each: each.id)) or self._sitting.validators
+
+    def _read_registration(self, account: Address) -> Validator:
+        validator = ledger.read_validator(self._system.get, account)
+        assert validator is not None
+        return validator
+
+    def _assess_members(self, closing: BlockHeader) -> list[Address]:
+        """Update the records of the committee that ends, and return the incumbents that can be jailed."""
+        views, offline = count_leaders(self._ended, range(1, closing.view + 1)), []
+        for index, member in enumerate(self._ended.validators):
+            account = member.account
+            service = assess(self._services[account], views[index])
+            has_enough = service.proposed + service.missed >= self._min_views
+            if has_enough and service.is_offline and account in self._observed:
+                offline.append(account)
+            if has_enough or account not in self._observed:
+                service = service._replace(proposed=0, missed=0)
+            self._services[account] = service._replace(is_offline=service.is_offline and account in self._incumbents)
+        return offline
+
+    def _list_full_members(self) -> list[Address]:
+        services = ((account, self._services[account]) for account, each in self._stakes.items() if not each.is_slashed)
+        return [account for account, service in services if service.proven >= self._unit and not service.is_jailed]
+
+    def _jail(self, offline: Collection[Address]) -> None:
+        full, room = set(self._list_full_members()), self._sitting.fault_power
+        for account in offline:
+            power = self._incumbents[account].power
+            if power <= room and (account not in full or len(full) > self._min_size):
+                self._services[account] = self._services[account]._replace(is_jailed=True)
+                full.discard(account)
+                room -= power
+
+    def _is_eligible(self, account: Address) -> bool:
+        return self._bonded[account] >= self._unit and not self._services[account].is_jailed
+
+    def _retain_incumbents(self) -> dict[Address, int]:
+        """Return the proven stake of the incumbents that stay, including those whose departure must wait."""
+        proven = {
+            account: min(self._bonded[account], self._services[account].proven)
+            for account in filter(self._is_eligible, self._incumbents)
+        }
+        full = self._list_full_members()
+        leavers = [account for account in full if account not in proven]
+        leavers.sort(key=lambda account: -self._stakes[account].bonded - self._stakes[account].unbonding)
+        for account in leavers[: max(self._min_size - len(full) + len(leavers), 0)]:
+            proven[account] = self._services[account].proven
+            held = self._stakes[account]._replace(end_epoch=self._sitting.epoch + 2, ended_ms=0)
+            self._system.set(ledger.make_stake_key(account), held.to_bytes())
+        return proven
+
+    def _change_keys(self, proven: Mapping[Address, int]) -> dict[Address, Validator]:
+        """Return the registration with which each incumbent serves. A change waits while too many keys are untried."""
+        members = {account: self._read_registration(account) for account in proven}
+        # The chain does not depend on an offline validator, so its new key cannot make things worse.
+        at_risk = {account: 0 if self._services[account].is_offline else stake for account, stake in proven.items()}
+        total, untried = sum(proven.values()), sum(at_risk[each] for each in proven if each not in self._observed)
+        changing = [
+            each for each in self._sitting.validators if members.get(each.account, each).public_key != each.public_key
+        ]
+        for old in sorted(changing, key=self._read_first_epoch):
+            stake = at_risk[old.account]
+            if stake and untried and 3 * (untried + stake) >= total:
+                members[old.account] = old
+            untried += stake  # Also for a change that waits, so that smaller ones cannot overtake it for ever.
+        return members
+
+    def _read_first_epoch(self, validator: Validator) -> int:
+        record = ledger.read_key_record(
+            self._system.get, ledger.make_record_key(KeyRole.CONSENSUS, validator.public_key)
+        )
+        assert record is not None
+        return record.first_epoch
+
+    def _add_unproven(self, proven: Mapping[Address, int], members: Mapping[Address, Validator]) -> dict[Address, int]:
+        """Return the counted stakes, after dividing the budget between the newcomers and the incumbents that grow."""
+        signing = {
+            account
+            for account in self._observed.intersection(proven)
+            if not self._services[account].is_offline
+            and members[account].public_key == self._incumbents[account].public_key
+        }
+        total, reliable = sum(proven.values()), sum(proven[account] for account in signing)
+        budget = (
+            max(0, min(total // PROVEN_PER_UNPROVEN, (total - 1) // 3 - (total - reliable))) if total else self._unit
+        )
+        smallest_seat, counted = max(1, min(self._unit, budget)), dict(proven)
+        ranked = sorted(filter(self._is_eligible, self._bonded), key=lambda each: (-self._bonded[each], each))
+        # Stake that already counts comes first, so that it keeps its place for long enough to be proven.
+        requests = [(each, min(self._bonded[each], self._services[each].next)) for each in ranked if each in proven]
+        requests += [(each, self._bonded[each]) for each in ranked if each in signing or each not in proven]
+        for account, requested in requests:
+            granted = min(requested - counted.get(account, 0), budget)
+            if granted >= (1 if account in proven else smallest_seat):
+                counted[account] = counted.get(account, 0) + granted
+                budget -= granted
+        largest = sorted(filter(counted.get, counted), key=lambda each: (-counted[each], each not in proven, each))
+        return {account: counted[account] for account in largest[: self._max_size]}
 
 
 def _record_service(system: Journal, elected: Collection[Validator], ended: Committee, closing: BlockHeader) -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import encode_candidates
+from sequencer.execution.staking.service import Service, make_service_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
@@ -24,6 +25,7 @@ def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:
     for validator in validators:
         account = validator.account
         entries[ledger.make_stake_key(account)] = ledger.Stake(stakes[account]).to_bytes()
+        entries[make_service_key(account)] = Service(stakes[account], stakes[account], stakes[account]).to_bytes()
         entries[ledger.make_validator_key(account)] = encode(replace(validator, power=1))
         entries[ledger.make_name_key(validator.name)] = account
         for role, key in ledger.map_record_keys(validator).items():

@@ -1,6 +1,7 @@
-"""Simulated operators who change the committee during a run with epochs (K1, K2, K4).
+"""Simulated operators who change the committee during a run with epochs (K1, K2, K4, K5).
 
-Each operator controls one stake account, acts once, and resends its operations until they are final. Byzantine
+Each operator controls one stake account, acts once, and resends its operations until they are final. It also
+unjails its validator some time after each jailing, whether or not the node has recovered. Byzantine
 validators unbond and rotate their keys too, as they would to escape slashing. No combination of the actions can give
 faulty validators more than the tolerated power F in any committee.
 """
@@ -32,6 +33,7 @@ from sequencer.testing.simulation.workload import FOREVER
 
 LAST_ACTION_US = HEAL_US // 2
 """An action takes effect two epochs later, which should often be while faults are still active."""
+MAX_UNJAIL_DELAY_US = 8 * SECOND
 MIN_COMMITTEE_SIZE = 4
 """Departures that would leave fewer validators wait (K1)."""
 
@@ -81,9 +83,24 @@ class Operators:
                 self._scheduler.call_at(self._draw_time(), self._register, node, node)
             elif action == "unbond" and self._may_leave({*leavers, node} - faulty, faulty):
                 leavers.add(node)
-                self._scheduler.call_at(self._draw_time(), self._sign, node, "unbond", self._powers[node] * self._unit)
+                self._scheduler.call_at(self._draw_time(), self.sign, node, "unbond", self._powers[node] * self._unit)
             elif action == "bond" and node not in faulty:
-                self._scheduler.call_at(self._draw_time(), self._sign, node, "bond", self._unit)
+                self._scheduler.call_at(self._draw_time(), self.sign, node, "bond", self._unit)
+        for owner in range(len(self._nodes)):
+            self._unjail_periodically(owner)
+
+    def _unjail_periodically(self, owner: int) -> None:
+        account = self._scheme.make_signer(f"val{owner}").public_key
+        service = self._reference.staking.services.get(account)
+        is_idle = self._reference.sequences.get((account, 0), 0) == self._sequences[account]
+        if (
+            service is not None
+            and service.is_jailed
+            and is_idle
+            and not self._reference.staking.stakes[account].is_slashed
+        ):
+            self.sign(owner, "unjail")
+        self._scheduler.call_after(self._rng.randint(SECOND, MAX_UNJAIL_DELAY_US), self._unjail_periodically, owner)
 
     def _draw_time(self) -> int:
         return self._rng.randint(SECOND // 2, LAST_ACTION_US)
@@ -95,7 +112,7 @@ class Operators:
         return sum(self._powers[node] for node in faulty) <= (remaining - 1) // 3
 
     def _join(self, node: int) -> None:
-        self._sign(node, "bond", self._unit)
+        self.sign(node, "bond", self._unit)
         self._register(node, node)
 
     def _register(self, owner: int, index: int) -> None:
@@ -110,12 +127,13 @@ class Operators:
         node.handle(KeysAdded(keys))
         account, hosts = self._scheme.make_signer(f"val{owner}").public_key, make_hosts(self._scheme, index)
         registration = make_registration(self._history.genesis.chain_id, account, f"val{owner}", keys, hosts)
-        self._sign(owner, "set_keys", encode(registration))
+        self.sign(owner, "set_keys", encode(registration))
 
-    def _sign(self, owner: int, name: str, argument: Argument) -> None:
+    def sign(self, owner: int, name: str, *arguments: Argument) -> None:
+        """Send a system operation of a node's stake account until it is final."""
         signer = self._scheme.make_signer(f"val{owner}")
         account = signer.public_key
-        leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, (argument,)),), None)
+        leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
         bundle = Bundle(self._history.genesis.chain_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,))
         self._sequences[account] += 1
         self._submit(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))

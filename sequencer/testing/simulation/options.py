@@ -36,6 +36,9 @@ SIMULATION_PARAMETERS = Parameters(
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
 """Even the longest leaves time for three epoch changes after the faults have ended."""
+JAIL_MIN_VIEWS = (1, 1, 2, 3)
+"""A validator leads only one or two views of a simulated epoch."""
+NEVER_JAIL_VIEWS = 10**9
 UNBONDING_MS = 30_000
 """Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
 
@@ -109,6 +112,15 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         is_planned = any(CATALOGUE[fault.kind].needs_epochs for fault in self.plan or ())
         is_chosen = any(BEHAVIOURS[name].needs_epochs for name in self.behaviours)
         return is_planned or is_chosen or self.epochs == "always" or (self.epochs == "mixed" and seed % 3 == 2)
+
+    def has_jailing(self, seed: int) -> bool:
+        """Return whether the seed's faults can get validators jailed.
+
+        Jailing correct validators can leave only four, so such a seed has at most one faulty validator. A committee
+        that tolerates more therefore has jailing only in its even seeds.
+        """
+        is_safe = set(self.get_powers()) == {1} and self.byzantine <= 1
+        return self.has_epochs(seed) and is_safe and (self.count_tolerated_faulty() == 1 or seed % 2 == 0)
 
     def has_encrypted(self, seed: int) -> bool:
         """Return whether the seed has encrypted bundles, which a chosen behaviour that needs them implies."""

@@ -99,7 +99,7 @@ class ReferenceInterpreter(Interpreter):
     ) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
         self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
-        position = BlockPosition(header.height, header.time_ms, header.is_closing)
+        position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
         results = self.apply_block(
             position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
         )

@@ -67,6 +67,8 @@ from sequencer.testing.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
 from sequencer.testing.simulation.operators import Operators, make_hosts
 from sequencer.testing.simulation.options import (
     EPOCH_LENGTHS_MS,
+    JAIL_MIN_VIEWS,
+    NEVER_JAIL_VIEWS,
     SIMULATED_SECONDS,
     UNBONDING_MS,
     SimulationOptions,
@@ -164,7 +166,10 @@ class Simulation:
         self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
         """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
-        self.roles = draw_roles(random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine)
+        max_faulty_power = 1 if options.has_jailing(seed) else None
+        self.roles = draw_roles(
+            random.Random(f"{seed}/cast"), options.get_powers(), options.byzantine, max_faulty_power
+        )
         self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
         self.history.on_failure = self.scheduler.stop
         self.behaviours = draw_behaviours(
@@ -457,6 +462,8 @@ def make_genesis(
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
+        min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)
+        parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups
     if options.has_evm(seed):
         rollups += make_evm_rollups()

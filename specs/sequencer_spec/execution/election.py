@@ -1,44 +1,74 @@
-"""The voting powers that stakes elect (staking.md, K1)."""
+"""The steps of an election that turn stakes into voting powers (staking.md, K1)."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from math import gcd
 
-from sequencer_spec.types.committee import Committee
+from sequencer_spec.encoding import U32_MAX
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Address
 
 
 def get_min_size(genesis: Genesis) -> int:
-    """Return the size below which departures wait."""
+    """Return the number of full members below which departures and jailing wait."""
     return min(4, genesis.committee.size)
 
 
-def find_unit(genesis: Genesis, stakes: Collection[int], lowest: int) -> int:
-    """Return the smallest unit from `lowest` that keeps W within its limit. W never grows with the unit."""
-    highest = max([lowest, *stakes])
-    while lowest < highest:
-        unit = (lowest + highest) // 2
-        powers = [stake // unit for stake in stakes if stake >= unit]
-        waiting = max(0, get_min_size(genesis) - len(powers))
-        if sum(powers) + waiting <= max(256, genesis.committee.total_power):
-            highest = unit
-        else:
-            lowest = unit + 1
-    return lowest
+def list_waiting_changes(
+    queue: Sequence[Address], at_risk: Mapping[Address, int], untried: int, total: int
+) -> list[Address]:
+    """Return the accounts in the queue of key changes that must serve with their old registration."""
+    waiting = []
+    for position, account in enumerate(queue):
+        ahead = untried + sum(at_risk[each] for each in queue[:position])
+        if at_risk[account] > 0 and ahead > 0 and 3 * (ahead + at_risk[account]) >= total:
+            waiting.append(account)
+    return waiting
 
 
-def assign_powers(genesis: Genesis, stakes: Mapping[Address, int], sitting: Committee) -> dict[Address, int]:
-    """Return the positive powers, given the bonded stakes of all incumbents and candidates."""
+def compute_budget(genesis: Genesis, proven: Mapping[Address, int], signing: Collection[Address]) -> int:
+    """Return the most unproven stake that may count."""
+    total = sum(proven.values())
+    if total == 0:
+        return genesis.parameters.stake_unit
+    doubtful = sum(stake for account, stake in proven.items() if account not in signing)
+    return max(0, min(total // 4, (total - 1) // 3 - doubtful))
+
+
+def count_stakes(
+    genesis: Genesis,
+    bonded: Mapping[Address, int],
+    proven: Mapping[Address, int],
+    previous: Mapping[Address, int],
+    signing: Collection[Address],
+) -> dict[Address, int]:
+    """Return the members' counted stakes.
+
+    `bonded` covers the eligible accounts that are not jailed. `proven` and `previous` give the proven stakes of the
+    retained incumbents, and their counted stakes in the sitting committee.
+    """
+    budget = compute_budget(genesis, proven, signing)
+    counted = dict.fromkeys(bonded, 0) | dict(proven)
+    ranked = sorted(bonded, key=lambda account: (-bonded[account], account))
+
+    def offer(account: Address, limit: int) -> int:
+        used = sum(counted.values()) - sum(proven.values())
+        return min(limit, bonded[account], counted[account] + budget - used)
+
+    for account in ranked:
+        if account in proven:
+            counted[account] = max(counted[account], offer(account, previous[account]))
+    for account in ranked:
+        stake = offer(account, bonded[account])
+        if account in signing or (account not in proven and stake >= min(genesis.parameters.stake_unit, budget)):
+            counted[account] = stake
     max_size = min(MAX_COMMITTEE_SIZE, (64 << 20) // (genesis.parameters.max_batch_bytes + 1_024))
-    incumbents = [validator.account for validator in sitting.validators]
-    unit = find_unit(genesis, [stakes[account] for account in incumbents], genesis.parameters.stake_unit)
-    budget = max(1, sitting.fault_power)
-    counted: list[tuple[Address, int]] = []
-    for account in sorted(stakes, key=lambda account: (-stakes[account], account not in incumbents, account)):
-        stake = stakes[account]
-        if account not in incumbents:
-            stake = min(stake, budget * unit)
-            budget -= stake // unit
-        if stake >= unit:
-            counted.append((account, stake))
-    unit = find_unit(genesis, [stake for _, stake in counted[:max_size]], unit)
-    return {account: stake // unit for account, stake in counted[:max_size] if stake >= unit}
+    largest = sorted(counted, key=lambda account: (-counted[account], account not in proven, account))
+    return {account: counted[account] for account in largest[:max_size] if counted[account] > 0}
+
+
+def compute_power(genesis: Genesis, stake: int, counted: Collection[int]) -> int:
+    """Return the power of one of the counted stakes."""
+    divisor = gcd(genesis.parameters.stake_unit, *counted)
+    if max(counted) > U32_MAX * divisor:
+        divisor = (max(counted) + U32_MAX - 1) // U32_MAX
+    return max(1, stake // divisor)

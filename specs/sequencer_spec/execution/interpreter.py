@@ -42,6 +42,7 @@ from sequencer_spec.execution.legs import LegsResult, RollupTable, get_inputs, g
 from sequencer_spec.execution.messages import MessageTracker
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM, Quotas, measure_change
 from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.service import charge_skipped_views
 from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
 from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking, list_keys
 from sequencer_spec.execution.vm import BALANCE_VMS, BlockPosition, Revert, State
@@ -252,6 +253,8 @@ class Interpreter:
         self._expire()
         if self.decisions:  # Only a decision can change an outbox.
             self.messages.end_block(self.height, self.states)
+        committee = self.epochs.committees[self.epochs.current]
+        charge_skipped_views(self.staking.services, committee, self._block.parent_view, self._block.view)
         if self._block.is_closing:
             self.epochs.advance(EpochStart(self.height, self._block.time_ms), self._elect())
             self._release_stakes()

@@ -1,17 +1,18 @@
-"""Stakes, registrations, elections, slashing and unbonding (staking.md, K1-K4).
+"""Stakes, registrations, elections, slashing and unbonding (staking.md, K1-K5).
 
 An operation that raises `Revert` may leave the objects half changed, so the interpreter runs it on copies.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, replace
 
 from sequencer_spec import encoding
 from sequencer_spec.encoding import U64_MAX, decode, encode
-from sequencer_spec.execution.election import assign_powers, get_min_size
+from sequencer_spec.execution import election
+from sequencer_spec.execution.service import Service, assess, jail, list_observed
 from sequencer_spec.execution.vm import BlockPosition, State, is_key, require
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.committee import Committee, Validator
@@ -19,7 +20,7 @@ from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Address, Epoch, StateValue
 from sequencer_spec.types.staking import Accusation, ConsensusOffence, Offence, Registration, compute_peer_id
 
-OPERATIONS = ("bond", "unbond", "set_keys", "accuse")
+OPERATIONS = ("bond", "unbond", "set_keys", "unjail", "accuse")
 MAX_CANDIDATES = 256
 CANDIDATES_PER_PAGE = 25
 MAX_VISITS = 256
@@ -69,6 +70,9 @@ class Staking:
         validators, self._genesis = genesis.committee.validators, genesis
         self.epoch: Epoch = 0
         self.stakes = {each.account: Stake(each.power * genesis.parameters.stake_unit) for each in validators}
+        self.services = {
+            account: Service(each.bonded, each.bonded, each.bonded) for account, each in self.stakes.items()
+        }
         self.validators = {each.account: replace(each, power=1) for each in validators}
         self.names = {each.name: each.account for each in validators}
         self.keys = {key: KeyRecord(each.account) for each in validators for key in list_keys(each) if key}
@@ -102,6 +106,7 @@ class Staking:
         state |= {"slashings": len(self.slashings)} | {f"slashing/{i}": each for i, each in enumerate(self.slashings)}
         state |= {f"name/{name}": account for name, account in self.names.items()}
         state |= {f"validator/{account.hex()}": encode(each) for account, each in self.validators.items()}
+        state |= {f"service/{account.hex()}": each.to_bytes() for account, each in self.services.items()}
         for account, stake in self.stakes.items():
             fields = _pack(stake.bonded, stake.unbonding, stake.end_epoch, stake.ended_ms)
             state[f"stake/{account.hex()}"] = fields + bytes([stake.is_slashed])
@@ -128,6 +133,10 @@ class Staking:
         bridge: Mapping[str, StateValue],
     ) -> int:
         """Run one of `OPERATIONS` that has passed the stateless checks, and return the stake that it burns."""
+        if operation.name == "unjail":
+            require(not operation.arguments, "BAD_ARGUMENT")
+            self._unjail(payer)
+            return 0
         require(len(operation.arguments) == 1, "BAD_ARGUMENT")
         argument, stake = operation.arguments[0], self.stakes.get(payer, Stake())
         if operation.name == "accuse":
@@ -151,6 +160,13 @@ class Staking:
             self._register(payer, decode(argument, Registration))
         self._rank([payer])
         return 0
+
+    def _unjail(self, account: Address) -> None:
+        """K5."""
+        require(not self.stakes.get(account, Stake()).is_slashed, "SLASHED")
+        require(self.services.get(account, Service()).is_jailed, "NOT_JAILED")
+        self.services[account] = replace(self.services[account], is_jailed=False)
+        self._rank([account])
 
     def _register(self, account: Address, new: Registration) -> None:
         """K2."""
@@ -209,17 +225,36 @@ class Staking:
     def elect(self, ending: Committee, sitting: Committee, block: BlockPosition) -> Sequence[Validator]:
         """Enter the epoch of `sitting`, and return the validators of the one after it (E1, K1)."""
         self.epoch = sitting.epoch
-        incumbents = [validator.account for validator in sitting.validators]
-        stakes = {account: self.stakes[account].bonded for account in (*self.candidates, *incumbents)}
-        powers = assign_powers(self._genesis, stakes, sitting)
-        self._rank(incumbents)
-        for account in sorted(incumbents, key=lambda each: -self.stakes[each].bonded - self.stakes[each].unbonding):
-            stake = self.stakes[account]
-            if len(powers) < get_min_size(self._genesis) and account not in powers and not stake.is_slashed:
-                powers[account] = 1
-                self.stakes[account] = replace(stake, end_epoch=self.epoch + 2, ended_ms=0)
-        members = [replace(self.validators[account], power=power) for account, power in powers.items()]
+        incumbents = {validator.account: validator for validator in sitting.validators}
+        due = assess(self.services, ending, sitting, block.view, self._genesis.parameters.jail_min_views)
+        jail(self.services, due, sitting, self._list_full(incumbents), election.get_min_size(self._genesis))
+        bonded = {
+            account: self.stakes[account].bonded
+            for account in (*self.candidates, *incumbents)
+            if self.stakes[account].bonded >= self._genesis.parameters.stake_unit
+            and not self.services.get(account, Service()).is_jailed
+        }
+        self._rank(list(incumbents))
+        proven = self._retain(incumbents, bonded)
+        observed = list_observed(ending, sitting)
+        registrations = self.validators | self._defer_key_changes(incumbents, proven, observed)
+        signing = [
+            account
+            for account in proven
+            if account in observed
+            and not self.services[account].is_offline
+            and registrations[account].public_key == incumbents[account].public_key
+        ]
+        previous = {account: self.services[account].next for account in incumbents}
+        counted = election.count_stakes(self._genesis, bonded, proven, previous, signing)
+        members = [
+            replace(registrations[account], power=election.compute_power(self._genesis, stake, counted.values()))
+            for account, stake in counted.items()
+        ]
         elected = sorted(members, key=lambda validator: validator.id) or sitting.validators
+        for account in (*self.services, *(counted.keys() - self.services.keys())):
+            old, stake = self.services.get(account, Service()), (counted or previous).get(account, 0)
+            self.services[account] = replace(old, proven=min(old.proven, stake), current=old.next, next=stake)
         for key in list_signing_keys(elected):
             first_epoch = self.keys[key].first_epoch if self.keys[key].end_epoch else self.epoch + 1
             self.keys[key] = KeyRecord(self.keys[key].account, first_epoch, self.epoch + 2)
@@ -227,6 +262,40 @@ class Staking:
             if self.keys[key].end_epoch == self.epoch:
                 self.keys[key] = replace(self.keys[key], ended_ms=block.time_ms)
         return elected
+
+    def _list_full(self, incumbents: Iterable[Address]) -> list[Address]:
+        """Return the incumbents that count towards the minimum size of the committee."""
+        return [
+            account
+            for account in incumbents
+            if self.services[account].proven >= self._genesis.parameters.stake_unit
+            and not (self.stakes[account].is_slashed or self.services[account].is_jailed)
+        ]
+
+    def _retain(self, incumbents: Collection[Address], bonded: Mapping[Address, int]) -> dict[Address, int]:
+        """Return the proven stakes of the incumbents that stay, and hold the stakes of those whose departure waits."""
+        proven = {each: min(bonded[each], self.services[each].proven) for each in incumbents if each in bonded}
+        full = self._list_full(incumbents)
+        for account in sorted(full, key=lambda each: -self.stakes[each].bonded - self.stakes[each].unbonding):
+            if account not in proven and len(proven.keys() & full) < election.get_min_size(self._genesis):
+                proven[account] = self.services[account].proven
+                self.stakes[account] = replace(self.stakes[account], end_epoch=self.epoch + 2, ended_ms=0)
+        return proven
+
+    def _defer_key_changes(
+        self, incumbents: Mapping[Address, Validator], proven: Mapping[Address, int], observed: Collection[Address]
+    ) -> dict[Address, Validator]:
+        """Return the old registrations of the incumbents whose change of keys waits."""
+        at_risk = {account: 0 if self.services[account].is_offline else proven[account] for account in proven}
+        untried = sum(stake for account, stake in at_risk.items() if account not in observed)
+        queue = [
+            each
+            for each, old in incumbents.items()
+            if each in proven and self.validators[each].public_key != old.public_key
+        ]
+        queue.sort(key=lambda account: self.keys[list_keys(incumbents[account])[0]].first_epoch)
+        waiting = election.list_waiting_changes(queue, at_risk, untried, sum(proven.values()))
+        return {account: incumbents[account] for account in waiting}
 
     def release(self, balances: dict[Address, int], block: BlockPosition, bridge: Mapping[str, StateValue]) -> int:
         """Visit the head of the queue after the election, and return the number of accounts that left it (K4)."""

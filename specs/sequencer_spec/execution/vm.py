@@ -45,6 +45,9 @@ class BlockPosition(NamedTuple):
     time_ms: int
     is_closing: bool = False
     """Whether the block closes its epoch (E3)."""
+    view: int = 0
+    parent_view: int = 0
+    """The views between the two were skipped (K5)."""
 
 
 class Revert(Exception):

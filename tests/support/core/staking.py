@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import Stake, read_stake
+from sequencer.execution.staking.service import Service, read_service
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.evidence import SIGNATURE_KINDS, EvidenceKind
 from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
@@ -62,7 +64,7 @@ class KeyNames:
 
 
 def make_staking_genesis(
-    powers: tuple[int, ...] = (1, 1, 1, 1), accounts: int = 10, l1: L1Config | None = None
+    powers: tuple[int, ...] = (1, 1, 1, 1), accounts: int = 10, l1: L1Config | None = None, jail_min_views: int = 4
 ) -> Genesis:
     """Return a genesis in which account i owns the validator "v<i>", whose keys are `KeyNames.of("v<i>")`."""
     validators = []
@@ -72,7 +74,9 @@ def make_staking_genesis(
         keys = (get_account(index), get_address(make_seed(f"v{index}")), each.encryption_key)
         validators.append(GenesisValidator(each.name, each.public_key, power, votes, data, open_host, *keys))
     genesis = make_genesis([get_account(owner) for owner in range(accounts)], fee_balance=10_000 * UNIT)
-    parameters = Parameters(epoch_ms=EPOCH_MS, unbonding_ms=UNBONDING_MS, stake_unit=UNIT)
+    parameters = Parameters(
+        epoch_ms=EPOCH_MS, unbonding_ms=UNBONDING_MS, stake_unit=UNIT, jail_min_views=jail_min_views
+    )
     rollups = genesis.rollups[2:]
     genesis = replace(genesis, validators=tuple(validators), rollups=rollups, parameters=parameters)
     return replace(genesis, l1=l1, allowed_validators=None)
@@ -106,9 +110,15 @@ class StakingChain:
         assert state.get("staked", 0) == sum(each.bonded + each.unbonding for each in stakes)
         return sum(int(value) for key, value in state.items() if key.split("/")[0] in ("deposit", "burned", "staked"))
 
-    def execute(self, *items: bytes, step_ms: int = 1, is_closing: bool = False) -> list[str]:
+    def execute(
+        self, *items: bytes, step_ms: int = 1, is_closing: bool = False, offline: Collection[str] = ()
+    ) -> list[str]:
+        """Execute a block. It skips the next views if validators with the names in `offline` lead them."""
         engine = self.engine
-        header = make_child(engine.header.get_base(engine.committees.get_committee(self.epoch).size), step_ms)
+        committee = engine.committees.get_committee(self.epoch)
+        header = make_child(engine.header.get_base(committee.size), step_ms)
+        while committee.validators[committee.get_leader(header.view)].name in offline:
+            header = replace(header, view=header.view + 1)
         header = replace(header, flags=FLAG_CLOSING) if is_closing else header
         checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
         engine.begin(header, checked)
@@ -146,6 +156,17 @@ class StakingChain:
         for _ in range(count):
             self.execute(step_ms=epoch_ms, is_closing=True)
         return {each.name: each.power for each in self.engine.committees.get_committee(self.epoch + 1).validators}
+
+    def serve_epochs(self, count: int = 1, offline: Collection[str] = (), blocks: int = 12) -> dict[str, int]:
+        """Like `close_epochs`, but with so many blocks per epoch that each validator with a fair share leads."""
+        for _ in range(count):
+            for _ in range(blocks - 1):
+                self.execute(offline=offline)
+            self.execute(step_ms=EPOCH_MS, is_closing=True, offline=offline)
+        return self.close_epochs(0)
+
+    def get_service(self, owner: int) -> Service:
+        return read_service(self.engine.get_system_value, get_account(owner))
 
     def get_stake(self, owner: int) -> Stake:
         return read_stake(self.engine.get_system_value, get_account(owner))

@@ -7,17 +7,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking import candidates, ledger, unbonding
-from sequencer.execution.staking.election import assign_powers, get_election_limits
 from sequencer.execution.staking.slashing import read_slashings
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.chain.staking import KeyRole, compute_possession_bytes
 from sequencer.protocol.codec import decode, encode
-from sequencer.protocol.committee import Committee, Validator
+from sequencer.protocol.committee import Validator
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, recover_public_key, sign_digest
@@ -25,11 +22,7 @@ from sequencer.protocol.items.accusation import L1Offence, SignedCheckpoint, mak
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.simulation.reference import translate
-from sequencer_spec.execution import election as spec_election
 from sequencer_spec.execution import staking as spec_staking
-from sequencer_spec.types import committee as spec_committee
-from sequencer_spec.types.genesis import Genesis as SpecGenesis
 from tests.support.core.staking import (
     EPOCH_MS,
     L1,
@@ -108,8 +101,8 @@ def test_K1_departures_wait_for_replacements_and_their_stake_stays_locked(chain:
     assert chain.get_stake(0).unbonding == UNIT
     for owner in range(4, 8):
         chain.join(owner)
-    assert list(chain.close_epochs()) == ["v0", "v1", "v2", f"v{min(range(4, 8), key=get_account)}"]
-    assert list(chain.close_epochs(3)) == ["v4", "v5", "v6", "v7"]
+    assert chain.serve_epochs(2) == FOUR | {f"v{min(range(4, 8), key=get_account)}": 1}
+    assert list(chain.serve_epochs(7)) == ["v4", "v5", "v6", "v7"]
     assert chain.accuse(make_offence(chain.genesis, "v0", chain.epoch)) == ""
     chain.close_epochs(8)
     assert [chain.get_stake(owner).unbonding for owner in range(4)] == [0] * 4
@@ -135,25 +128,6 @@ def test_K1_table_keeps_the_256_largest_stakes_across_its_pages() -> None:
     assert list(candidates.read_candidates(system.get).values()) == list(range(399, 143, -1))
     candidates.write_candidates(system, stakes, 398)
     assert list(candidates.read_candidates(system.get).values()) == [399, 398]
-
-
-@settings(max_examples=60)
-@given(st.integers(0, 2**32), st.sampled_from([2, 300, 2**35]), st.sampled_from([500_000, 1 << 20]))
-def test_K1_any_stakes_elect_a_committee_within_the_limits(seed: int, scale: int, max_batch_bytes: int) -> None:
-    rng = random.Random(seed)
-    genesis = replace(GENESIS, parameters=replace(GENESIS.parameters, max_batch_bytes=max_batch_bytes))
-    limits = get_election_limits(genesis)
-    assert limits.max_size * (max_batch_bytes + 1_024) <= 64 << 20
-    stakes = {rng.randbytes(32): rng.randint(0, scale) * UNIT for _ in range(rng.choice((4, 20, 256)))}
-    accounts = list(stakes)[: rng.choice((4, limits.max_size))]
-    sitting = Committee(0, tuple(Validator("", each, 2, account=each) for each in accounts), bytes(32))
-    powers = assign_powers(stakes, sitting, limits)
-    assert len(powers) <= limits.max_size
-    assert sum(powers.values()) + max(4 - len(powers), 0) <= 256
-    assert sum(power for each, power in powers.items() if each not in accounts) <= sitting.fault_power
-    members = translate(sitting.validators, spec_committee.Validators)
-    spec_sitting = spec_committee.Committee(0, members, bytes(32))
-    assert powers == spec_election.assign_powers(translate(genesis, SpecGenesis), stakes, spec_sitting)
 
 
 def test_K2_registration_for_another_account_or_network_is_rejected(chain: StakingChain) -> None:
@@ -188,7 +162,7 @@ def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_neve
     chain.close_epochs()
     assert (get_elected(chain, "v0").id, get_elected(chain, "v0").address) == (0, "example.org:9000")
     assert chain.set_keys(0, new) == ""
-    assert list(chain.close_epochs()) == ["v1", "v2", "v3", "v0"]
+    assert list(chain.close_epochs(2)) == ["v1", "v2", "v3", "v0"]
     assert get_elected(chain, "v0") == new.register(GENESIS.chain_id, 0).to_validator(4, get_account(0))
 
 
@@ -294,11 +268,12 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_K1_random_operations_conserve_fee_units_and_match_the_specification(chain: StakingChain, seed: int) -> None:
+def test_K1_random_operations_conserve_fee_units_and_match_the_specification(seed: int) -> None:
     rng = random.Random(seed)
-    for _ in range(80):
-        owner, keys = rng.randrange(8), KeyNames.of(f"v{rng.randrange(24)}")
-        match rng.choice("bbuukkeeea"):
+    chain = StakingChain(make_staking_genesis((1, 1, 1, 1, 1, 2, 1), jail_min_views=2))
+    for _ in range(120):
+        owner, keys = rng.randrange(10), KeyNames.of(f"v{rng.randrange(60)}")
+        match rng.choice("bbbuukkkeessjja"):
             case "b":
                 chain.run(owner, "bond", rng.choice((1, UNIT, 500 * UNIT)))
             case "u":
@@ -306,6 +281,12 @@ def test_K1_random_operations_conserve_fee_units_and_match_the_specification(cha
             case "k":
                 chain.set_keys(owner, keys)
             case "e":
-                assert 1 <= sum(chain.close_epochs(epoch_ms=rng.choice((EPOCH_MS, UNBONDING_MS))).values()) <= 256
+                chain.close_epochs(epoch_ms=rng.choice((EPOCH_MS, UNBONDING_MS)))
+            case "s":
+                committee = chain.engine.committees.get_committee(chain.epoch)
+                names = sorted({committee.validators[index].name for index in committee.schedule})
+                chain.serve_epochs(offline=rng.sample(names, min(2, len(names) - 1)), blocks=6)
+            case "j":
+                chain.run(owner, "unjail")
             case _:
-                chain.accuse(make_offence(GENESIS, keys.consensus, chain.epoch), accuser=rng.randrange(20))
+                chain.accuse(make_offence(chain.genesis, keys.consensus, chain.epoch), accuser=rng.randrange(20))

@@ -1,4 +1,4 @@
-"""Handlers that read stakes and slashings from the latest system state, without proofs (K1-K4)."""
+"""Handlers that read stakes and slashings from the latest system state, without proofs (K1-K5)."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, Stak
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates
 from sequencer.execution.staking.committees import ReadState, read_committee
+from sequencer.execution.staking.service import read_service
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.execution.staking.unbonding import UNBONDING_EPOCHS
 from sequencer.node.rpc.dispatch import CallContext, handles
@@ -26,7 +27,7 @@ async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesR
     )
     stakes = []
     for account in read_candidates(state.get) | next_powers | powers if params.account is None else (params.account,):
-        stake = ledger.read_stake(state.get, account)
+        stake, service = ledger.read_stake(state.get, account), read_service(state.get, account)
         is_timed = stake.unbonding and stake.ended_ms
         stakes.append(
             results.StakeInfo(
@@ -35,6 +36,9 @@ async def get_stakes(call: CallContext, params: StakesParams) -> results.StakesR
                 bonded=Amount(stake.bonded),
                 unbonding=Amount(stake.unbonding),
                 is_slashed=stake.is_slashed,
+                is_offline=service.is_offline,
+                is_jailed=service.is_jailed,
+                counted=Amount(service.next),
                 power=powers.get(account, 0),
                 next_power=next_powers.get(account, 0),
                 release_epoch=stake.end_epoch + UNBONDING_EPOCHS if stake.unbonding else None,

@@ -58,14 +58,14 @@ class _Chain:
             self.genesis, self.engine.take_snapshot(), self.engine.header, self.executes
         )
 
-    def execute(self, items: list[bytes], shares: Sequence[str] = ()) -> ExecutedBlock:
+    def execute(self, items: list[bytes], shares: Sequence[str] = (), skipped_views: int = 0) -> ExecutedBlock:
         latest, height = self.engine.header, self.engine.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
         closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
         header = replace(
             parent,
-            view=height,
+            view=parent.view + 1 + skipped_views,
             height=height,
             parent_view=parent.view,
             parent_digest=parent.digest,
@@ -119,7 +119,7 @@ def _run_until(chain: _Chain, block: Json) -> Json:
         chain.restart()
     items = [read_hex(item["bytes"], "bytes") for item in block["items"]]
     try:
-        executed.append(chain.execute(items, block.get("shares", ())))
+        executed.append(chain.execute(items, block.get("shares", ()), block.get("skipped_views", 0)))
     except _LacksSharesError:
         return {"height": block["height"], "waiting": True}
     decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]

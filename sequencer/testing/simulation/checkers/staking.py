@@ -1,11 +1,14 @@
-"""Check that the stakes elect the committees, and that exactly the equivocators are slashed (I20, I24)."""
+"""Check that the stakes elect the committees, that jailing keeps its limits, and who is slashed (I20, I24, K5)."""
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 from itertools import pairwise
 
-from sequencer.protocol.primitives import Address
+from sequencer.execution.staking.election import MIN_COMMITTEE_SIZE
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.primitives import Address, Epoch
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.evidence import EvidenceChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
@@ -24,6 +27,9 @@ class StakingChecker(Observer):
         self._history = history
         self._reference = reference
         self._evidence = evidence
+        self._jailed: set[Address] = set()
+        self._jail_counts: Counter[str] = Counter()
+        self._checked_epoch = -1
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         header, reference = block.header, self._reference
@@ -35,6 +41,32 @@ class StakingChecker(Observer):
         members = [each.account for each in reference.epochs.committees[header.epoch + 2].validators]
         if not self._list_slashed().isdisjoint(members) and not self._history.is_beyond_fault_power:
             self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected")
+        if header.epoch > self._checked_epoch:
+            self._checked_epoch = header.epoch
+            self._check_jailing(header.epoch, members)
+
+    def _check_jailing(self, epoch: Epoch, elected: Collection[Address]) -> None:
+        """Check the election at the end of `epoch` against the blocks that were finalized, and count the changes."""
+        history, services = self._history, self._reference.staking.services
+        jailed = {account for account, service in services.items() if service.is_jailed}
+        if not jailed.isdisjoint(elected):
+            history.report_shared("K5", epoch + 2, "a jailed validator was elected")
+        new, min_size = jailed - self._jailed, min(MIN_COMMITTEE_SIZE, history.genesis.committee.size)
+        if new and len(elected) < min_size and not self._list_slashed():
+            history.report_shared("K5", epoch + 2, f"jailing left only {len(elected)} validators")
+        for account in sorted(new - self._list_skipped_leaders()):
+            history.report_shared("K5", epoch, f"validator {account.hex()[:8]} was jailed although it missed no view")
+        self._jail_counts.update(validator_jailed=len(new), validator_unjailed=len(self._jailed - jailed))
+        self._jailed = jailed
+
+    def _list_skipped_leaders(self) -> set[Address]:
+        """Return the accounts that led a view which a quorum voted to nullify."""
+        return {
+            epoch.committee.validators[epoch.committee.get_leader(view)].account
+            for epoch in self._history.epochs.values()
+            for kind, view in epoch.certificates
+            if kind is VoteKind.NULLIFY
+        }
 
     def check_end(self) -> None:
         """Check that slashing has hit every proven equivocator and no correct validator (I24)."""
@@ -52,8 +84,8 @@ class StakingChecker(Observer):
         return {account for account, stake in self._reference.staking.stakes.items() if stake.is_slashed}
 
     def count_changes(self) -> Counter[str]:
-        """Return how often validators joined, left, changed their keys or hosts, and were slashed."""
-        counts = Counter(validator_slashed=len(self._list_slashed()))
+        """Return how often validators joined, left, changed keys or hosts, and were slashed, jailed or unjailed."""
+        counts = Counter(validator_slashed=len(self._list_slashed())) + self._jail_counts
         epochs = self._history.epochs.values()
         for old, new in pairwise({each.account: each for each in epoch.committee.validators} for epoch in epochs):
             counts.update(validator_joined=len(new.keys() - old.keys()), validator_left=len(old.keys() - new.keys()))

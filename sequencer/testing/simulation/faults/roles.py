@@ -21,9 +21,14 @@ class Roles:
     """Validators whose disk may corrupt or lose synced data, and whose clock may exceed the allowed drift."""
 
 
-def draw_roles(rng: random.Random, powers: tuple[int, ...], byzantine_count: int) -> Roles:
-    """Choose the Byzantine validators, within F if possible, and fill the rest of F with unreliable ones."""
-    fault_power = (sum(powers) - 1) // 3
+def draw_roles(
+    rng: random.Random, powers: tuple[int, ...], byzantine_count: int, max_power: int | None = None
+) -> Roles:
+    """Choose the Byzantine validators, within F if possible, and fill the rest of F with unreliable ones.
+
+    `max_power` lowers F for a run whose committee can shrink.
+    """
+    fault_power = min((sum(powers) - 1) // 3, max_power or sum(powers))
     order = rng.sample(range(len(powers)), len(powers))
     byzantine = _pick(order, powers, fault_power, byzantine_count)
     if len(byzantine) < byzantine_count:

@@ -297,7 +297,7 @@ def _(b: Blocks) -> None:
 
 
 def _make_changing_genesis() -> Genesis:
-    return add_encryption_keys(make_staking_genesis((1, 1, 1, 1), epoch_ms=1_000))
+    return add_encryption_keys(make_staking_genesis((4, 4, 1, 1), epoch_ms=1_000))
 
 
 @_case("two ciphertexts serve before and after a change of committee", "H3.2 H6.4 H7.2", _make_changing_genesis)
@@ -306,14 +306,14 @@ def _(b: Blocks) -> None:
         inner = b.bundle(put(b.genesis.rollups[0].id, value=sequence), sequence=sequence)
         return f"encrypted for the epochs {epochs}", b.encrypt(inner, epochs)
 
-    b.add(("v0 will have the power 4 in epoch 2", b.bundle(leg(0, op("bond", 3 * UNIT)))), expect="COMMIT")
+    b.add(("v0 will have the power 1 in epoch 2", b.bundle(leg(0, op("unbond", 3 * UNIT)))), expect="COMMIT")
     b.add(encrypt(1, 1, 2), encrypt(2, 2), expect="COMMIT COMMIT WRONG_RECIPIENTS")
     b.add(
         encrypt(3, 1, 2),
         encrypt(4, 1),
         encrypt(5, 2),
         expect="COMMIT COMMIT COMMIT WRONG_RECIPIENTS COMMIT",
-        shares=partial(release_shares, validators=(2, 0)),
+        shares=partial(release_shares, validators=(2, 1)),
         restart=True,
     )
 

@@ -30,7 +30,8 @@ BLOCK_INTERVAL_MS = 1_000
 DESCRIPTION = """
     Input: `genesis` is the encoded genesis, and `blocks` lists blocks by ascending `height`. The `bytes` of a block's
     `items` are its ordered items, to which the stateless checks have not been applied. Heights that are not listed are
-    empty blocks. Each header is its parent's with these fields changed: view and height are the height, parent_view is
+    empty blocks. Each header is its parent's with these fields changed: height and view are 1 more than the parent's,
+    and the view is further increased by the block's `skipped_views` if it has that field. Its parent_view is
     the parent's view, parent_digest is the parent's digest, time_ms is 1000 more than the parent's, and flags marks a
     closing block (E3). The parent of the block after a closing one is the base header of the next epoch (E5).
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
@@ -75,14 +76,14 @@ class Chain:
         self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
         self.executor = None if executes is None else Executor(self.interpreter, executes)
 
-    def execute(self, items: list[bytes], get_shares: ShareSource) -> list[ItemResult]:
+    def execute(self, items: list[bytes], get_shares: ShareSource, skipped_views: int = 0) -> list[ItemResult]:
         """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
         parent, height, epochs = self.header, self.header.height + 1, self.interpreter.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)
         self.header = replace(
             parent,
-            view=height,
+            view=parent.view + 1 + skipped_views,
             height=height,
             parent_digest=parent.digest,
             parent_view=parent.view,
@@ -90,7 +91,8 @@ class Chain:
             flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, epochs.closing_time_ms),
         )
         checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
-        self.interpreter.begin_block(BlockPosition(height, self.header.time_ms, self.header.is_closing))
+        header = self.header
+        self.interpreter.begin_block(BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view))
         decryption = self.interpreter.admit_encrypted(checked)
         results = self.interpreter.apply_items(checked, decryption, get_shares(decryption))
         self.interpreter.end_block()
@@ -143,7 +145,9 @@ def _run_until(chain: Chain, block: Json) -> Json:
     for height in range(interpreter.height + 1, block["height"] + 1):
         items = [from_hex(item["bytes"]) for item in block["items"] if height == block["height"]]
         try:
-            results = chain.execute(items, read_shares(block))
+            results = chain.execute(
+                items, read_shares(block), block.get("skipped_views", 0) if height == block["height"] else 0
+            )
         except InvalidError:
             return {"height": height, "waiting": True}
         decisions += [{"height": height, **_render_outcome(each)} for each in interpreter.decisions]

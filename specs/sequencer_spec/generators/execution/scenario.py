@@ -110,6 +110,8 @@ class Scenario:
         self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
         self._interpreter = Interpreter(genesis)
+        self._view = 0
+        """The view of the parent of the next block."""
         self._begin_block(1)
         self._items: dict[Digest, tuple[bytes, str]] = {}
         self._entries: dict[Digest, LogEntry] = {}
@@ -128,10 +130,31 @@ class Scenario:
             self._begin_block(height)
         self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
 
-    def _begin_block(self, height: Height) -> None:
+    def advance_without(self, *offline: str, blocks: int = 1) -> None:
+        """Add blocks as `advance` does, but skip the views that the named validators lead."""
+        for _ in range(blocks):
+            self._end_block()
+            epochs, skipped = self._interpreter.epochs, 0
+            committee = epochs.committees[epochs.current]
+            while committee.validators[committee.get_leader(self._view + 1 + skipped)].name in offline:
+                skipped += 1
+            self._begin_block(self._interpreter.height + 1, skipped)
+            if skipped:
+                self.blocks.append({"height": self._interpreter.height, "skipped_views": skipped, "items": []})
+        if self.blocks[-1]["height"] < self._interpreter.height:
+            self.blocks.append({"height": self._interpreter.height, "items": []})
+
+    def list_elected(self) -> dict[str, int]:
+        """Return the powers by name in the newest committee."""
+        epochs = self._interpreter.epochs
+        return {each.name: each.power for each in epochs.committees[epochs.current + 1].validators}
+
+    def _begin_block(self, height: Height, skipped_views: int = 0) -> None:
         time_ms = self.genesis.time_ms + height * BLOCK_INTERVAL_MS
         is_closing = time_ms >= self._interpreter.epochs.closing_time_ms
-        self._interpreter.begin_block(BlockPosition(height, time_ms, is_closing))
+        view = self._view + 1 + skipped_views
+        self._interpreter.begin_block(BlockPosition(height, time_ms, is_closing, view, self._view))
+        self._view = 0 if is_closing else view
 
     def _end_block(self) -> None:
         interpreter, height = self._interpreter, self._interpreter.height

@@ -99,8 +99,21 @@ def accuse(s: Scenario, offence: Offence, text: str, expect: str = "COMMIT") -> 
     s.add(Accusation(CAROL, offence).item_bytes, f"accusation: {text}", expect)
 
 
-@STAKING.case("a genesis committee above 256 units of power stays while nobody stakes", "K1.1 K1.6", powers=(300, 2))
+@STAKING.case("the genesis committee stays while nobody stakes", "K1.1 K1.6", powers=(300, 2))
 def _(s: Scenario) -> None:
+    s.advance()
+
+
+@STAKING.case("power is exactly proportional to stake", "K1.6")
+def _(s: Scenario) -> None:
+    run(s, ALICE, "bond", UNIT - 1)
+    s.advance()
+    assert s.list_elected() == {"v0": 2 * UNIT - 1, "v1": UNIT, "v2": UNIT, "v3": UNIT}
+
+
+@STAKING.case("powers above 32 bits are scaled down", "K1.6", powers=(2**32 - 1, 7, 1))
+def _(s: Scenario) -> None:
+    run(s, BOB, "bond", 1)
     s.advance()
 
 
@@ -123,14 +136,64 @@ def _(s: Scenario) -> None:
     set_keys(s, BOB, "bob", "b1")
 
 
-@STAKING.case("a large newcomer serves with power 1 before the unit grows", "K1.4 K1.5 K1.6 K1.7 K2.5 K3.5")
+@STAKING.case("a large newcomer grows only as it signs", "K1.4 K1.5 K1.6 K2.5 K3.5 K5.3", epoch_ms=6_000)
 def _(s: Scenario) -> None:
     run(s, CAROL, "bond", 9_000 * UNIT)
     set_keys(s, CAROL, "carol", "c1")
-    s.advance(restart=True)
+    s.advance(12, restart=True)
+    assert s.list_elected() == dict.fromkeys(("v0", "v1", "v2", "v3", "carol"), 1)
+    s.advance(6)
+    assert s.list_elected() == dict.fromkeys(("v0", "v1", "v2", "v3"), 4) | {"carol": 9}
 
 
-@STAKING.case("newcomers share the budget in order of stake", "K1.5 K1.6", powers=(7,))
+@STAKING.case("an offline validator gets no increase and shrinks the budget", "K1.6 K5.1 K5.2 K5.3", epoch_ms=16_000)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "bond", 9 * UNIT)
+    run(s, BOB, "bond", 2 * UNIT)
+    s.advance_without("v0", blocks=16)
+    assert s.list_elected() == {"v0": UNIT, "v1": 1_333_333, "v2": UNIT, "v3": UNIT}
+
+
+@STAKING.case("a second change of keys waits until the first has served", "K1.6 K3.5")
+def _(s: Scenario) -> None:
+    set_keys(s, BOB, "bob", "b1", hosts="def")
+    set_keys(s, ALICE, "alice", "a1")
+    s.advance()
+    assert list(s.list_elected()) == ["v1", "v2", "v3", "alice"]
+    s.advance()
+    s.advance()
+    assert list(s.list_elected()) == ["v2", "v3", "bob", "alice"]
+
+
+JAILING: dict[str, Any] = {"epoch_ms": 8_000, "jail_min_views": 3}
+
+
+@STAKING.case("two of seven are jailed, and one returns", "K1.3 K5.1 K5.2 K5.3 K5.4 K5.5", powers=(1,) * 7, **JAILING)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unjail", fails="NOT_JAILED")
+    s.advance_without("v0", "v1", blocks=48)
+    assert list(s.list_elected()) == ["v2", "v3", "v4", "v5", "v6"]
+    run(s, ALICE, "unjail", 1, fails="BAD_ARGUMENT")
+    run(s, ALICE, "unjail")
+    s.advance(8, restart=True)
+    assert list(s.list_elected()) == ["v0", "v2", "v3", "v4", "v5", "v6"]
+
+
+@STAKING.case("jailing leaves four full members", "K5.4", **JAILING)
+def _(s: Scenario) -> None:
+    s.advance_without("v0", blocks=16)
+    assert len(s.list_elected()) == 4
+
+
+@STAKING.case(
+    "views that leaders with more than F skip together are not missed", "K5.1 K5.2", powers=(3, 1, 1, 1, 1), **JAILING
+)
+def _(s: Scenario) -> None:
+    s.advance_without("v0", blocks=8)
+    assert len(s.list_elected()) == 5
+
+
+@STAKING.case("newcomers share the budget in order of stake", "K1.5 K1.6", powers=(16,))
 def _(s: Scenario) -> None:
     for account, name, hosts, units in ((BOB, "bob", "abc", 2), (CAROL, "carol", "def", 3)):
         run(s, account, "bond", units * UNIT)
@@ -138,13 +201,13 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@STAKING.case("a departure from four validators waits for a newcomer", "K1.7 K4.1")
+@STAKING.case("a departure from four validators waits until a newcomer has signed", "K1.7 K4.1")
 def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
     s.advance(8)
     run(s, CAROL, "bond", UNIT)
     set_keys(s, CAROL, "carol", "c1")
-    s.advance(6)
+    s.advance(24)
     s.advance()
 
 

@@ -18,8 +18,10 @@ export async function refreshStaking() {
   render("slashings", count ? listSlashings(slashings.reverse(), stakes) : note("No validator has been slashed."));
 }
 
-function describeStatus({ is_slashed: isSlashed, power, next_power: nextPower }) {
+function describeStatus({ is_slashed: isSlashed, is_jailed: isJailed, is_offline: isOffline, power, next_power: nextPower }) {
   if (isSlashed) return statusLabel("aborted", "slashed");
+  if (isJailed) return statusLabel("aborted", "jailed");
+  if (isOffline) return statusLabel("pending", "offline");
   if (power) return nextPower ? statusLabel("committed", "serving") : statusLabel("pending", "leaving");
   return nextPower ? statusLabel("pending", "joining") : statusLabel("inadmissible", "candidate");
 }
