@@ -171,6 +171,10 @@ class Libp2pNetwork:
             self._admission.ban(peer_id, trio.current_time() + seconds)
             self._close_peer_id(peer_id)
 
+    def reconnect(self, name: str) -> None:
+        for peer_id in self._admission.get_peer_ids(name):
+            self._close_peer_id(peer_id)
+
     def get_statistics(self) -> NetworkStatistics:
         is_up = {name: links.get("votes", links["open"]).peer.is_up for name, links in self._links.items()}
         return NetworkStatistics(

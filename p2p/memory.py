@@ -149,6 +149,9 @@ class MemoryNetwork:
         self.banned_until[name] = trio.current_time() + seconds
         self._hub.disconnect(self.name, self._get_peer_id(name))
 
+    def reconnect(self, name: str) -> None:
+        self._hub.reconnect(self.name, self._get_peer_id(name))
+
     def get_statistics(self) -> NetworkStatistics:
         up = tuple(
             peer.name

@@ -291,6 +291,9 @@ class Network(Protocol):
     def ban(self, name: str, seconds: float) -> None:
         """Disconnect a peer, given by name or peer id, and reject it for `seconds`."""
 
+    def reconnect(self, name: str) -> None:
+        """Close the connections to a peer. They are established again as after any loss."""
+
     def get_statistics(self) -> NetworkStatistics:
         """Return the current statistics."""
 

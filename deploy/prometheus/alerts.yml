@@ -16,6 +16,20 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} needs an operator: {{ $labels.problem }}."
+      - alert: SequencerMissingKey
+        expr: sequencer_health_problem{problem="missing_key"} == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} lacks the key with which the current or next committee lists it."
+      - alert: SequencerJailed
+        expr: sequencer_health_problem{problem="jailed"} == 1
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} was jailed for being offline; run sequencer stake unjail."
       - alert: SequencerNoProgress
         expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled"} == 1
         for: 1m

@@ -11,7 +11,8 @@ from typer import Argument, Exit, Option, Typer
 
 from sequencer.api.keys import read_passphrase
 from sequencer.cli.bundle_trace import print_outcome
-from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file
+from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, RpcUrl, read_file, reject_options
+from sequencer.cli.keyring import resolve_address
 from sequencer.cli.output import print_json, print_line, print_result
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ Amount = Annotated[int, Argument(metavar="AMOUNT", min=1, max=2**64 - 1, help="A
 StakeKey = Annotated[
     str, Option("--key", metavar="ACCOUNT", help="Key name, key file or devnet account that owns the stake.")
 ]
+RotateFlag = Annotated[bool, Option("--rotate", help="First add new signing keys to the home.")]
 
 
 @app.command()
@@ -33,7 +35,8 @@ def bond(
 ) -> None:
     """Turn fee balance into stake.
 
-    An account that has also registered keys with `set-keys` serves from the epoch after the next one.
+    An account that has also registered keys with `set-keys` serves from the epoch after the next one at the earliest.
+    A large stake gains its power in steps, and only while its validator signs.
     """
     _transact(lambda builder, account: builder.add_bond(account, amount), key, passphrase_file, url, as_json)
 
@@ -82,23 +85,72 @@ def accuse(
         raise Exit(exit_code)
 
 
+@app.command()
+def unjail(
+    key: StakeKey, passphrase_file: PassphraseFile = None, url: RpcUrl = None, as_json: JsonFlag = False
+) -> None:
+    """Let a validator that was jailed for being offline be elected again.
+
+    Start its node and let it catch up first. It serves from the epoch after the next one at the earliest.
+    """
+    _transact(lambda builder, account: builder.add_unjail(account), key, passphrase_file, url, as_json)
+
+
+@app.command("export-registration")
+def export_registration(
+    home: NodeHome,
+    account: Annotated[
+        str, Option("--account", metavar="ACCOUNT", help="Address, key name or key file of the stake account.")
+    ],
+    out: Annotated[Path, Option(metavar="FILE", help="File to write.")],
+    rotate: RotateFlag = False,
+    passphrase_file: PassphraseFile = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Sign a registration of a home's name, address, hosts and newest keys, for `set-keys --registration`.
+
+    Run this on the validator's machine. It needs neither the stake key nor a network, and the file holds no secret.
+    """
+    from sequencer.node.home.home import read_home
+    from sequencer.node.home.registration import RegistrationFile, make_home_registration, rotate_keys
+
+    passphrase = read_passphrase(passphrase_file)
+    node, address = read_home(home, passphrase), resolve_address(account, passphrase)
+    with out.open("wb") as file:  # A bad path must fail before keys are added.
+        registration = make_home_registration(rotate_keys(node) if rotate else node, address)
+        file.write(RegistrationFile(node.genesis.chain_id, address, registration).to_bytes())
+    print_result(
+        {"file": str(out), "name": registration.name, "public_key": f"0x{registration.public_key.hex()}"}, as_json
+    )
+
+
 @app.command("set-keys")
 def set_keys(
-    home: NodeHome,
     key: StakeKey,
-    rotate: Annotated[bool, Option("--rotate", help="First add new signing keys to the home.")] = False,
+    home: Annotated[Path | None, Option(metavar="DIR", help="The home from which the validator's node runs.")] = None,
+    registration: Annotated[
+        Path | None, Option(metavar="FILE", help="The result of `export-registration`, instead of --home.")
+    ] = None,
+    rotate: RotateFlag = False,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Register a home's name, address, hosts and newest signing keys.
+    """Register a validator's name, address, hosts and newest signing keys.
 
-    They apply from the epoch after the next one. A running node picks up rotated keys by itself. If the command fails
-    after it has added them, run it again without --rotate.
+    They apply from the epoch after the next one at the earliest. A running node picks up rotated keys by itself. If the
+    command fails after it has added them, run it again without --rotate. Never pass a copy of the home. If the stake
+    key is on another machine, use `export-registration`.
     """
     from sequencer.node.home.home import read_home
     from sequencer.node.home.registration import make_home_registration, rotate_keys
 
+    if registration is not None:
+        reject_options("cannot be used with --registration", home=home, rotate=rotate or None)
+        _submit_registration(registration, key, passphrase_file, url, as_json)
+        return
+    if home is None:
+        raise CommandError("pass --home, or --registration with the result of `sequencer stake export-registration`")
     node = read_home(home, read_passphrase(passphrase_file))
 
     def register(builder: BundleBuilder, account: Account) -> BundleBuilder:
@@ -107,6 +159,24 @@ def set_keys(
         )
 
     _transact(register, key, passphrase_file, url, as_json, node.genesis.chain_id)
+
+
+def _submit_registration(path: Path, key: str, passphrase_file: Path | None, url: str | None, as_json: bool) -> None:
+    from sequencer.node.home.registration import MAX_FILE_BYTES, RegistrationFile
+    from sequencer.protocol.errors import DecodeError
+
+    try:
+        signed = RegistrationFile.from_bytes(read_file(path, MAX_FILE_BYTES))
+    except DecodeError as error:
+        raise CommandError(f"--registration {path}: {error}; create it with `export-registration`") from None
+
+    def register(builder: BundleBuilder, account: Account) -> BundleBuilder:
+        if account.address != signed.account:
+            remedy = f"pass its key, or export again with --account 0x{account.address.hex()}"
+            raise CommandError(f"--key {key}: the registration is for the account 0x{signed.account.hex()}; {remedy}")
+        return builder.add_registration(account, signed.registration)
+
+    _transact(register, key, passphrase_file, url, as_json, signed.chain_id)
 
 
 @app.command("list")
@@ -153,7 +223,7 @@ def _transact(
         if key not in wallet.accounts:
             raise CommandError(f"--key {key}: an address cannot sign; pass a key name or a key file", "unknown_key")
         if chain_id not in (None, client.genesis.chain_id):
-            raise CommandError("--home and --rpc belong to different networks; pass the URL of one of the home's peers")
+            raise CommandError("--rpc belongs to another network than the validator; pass the URL of one of its peers")
         account = wallet.accounts[key]
         receipt = await client.transact(add_operation(BundleBuilder(client.genesis), account), account)
         result: dict[str, object] = {"id": f"0x{receipt.bundle_id.hex()}", "height": receipt.height}

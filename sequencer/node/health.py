@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import trio
@@ -34,6 +34,8 @@ class Problem(enum.StrEnum):
     L1_FINALITY_VIOLATED = enum.auto()
     NOT_SIGNING = enum.auto()
     WRONG_KEY = enum.auto()
+    MISSING_KEY = enum.auto()
+    JAILED = enum.auto()
     FROZEN = enum.auto()
     CLIENT_UNAVAILABLE = enum.auto()
     NO_PEERS = enum.auto()
@@ -47,6 +49,10 @@ class Problem(enum.StrEnum):
     CHECKPOINTS_STUCK = enum.auto()
     FREEZE_NEAR = enum.auto()
     BRIDGE_FROZEN = enum.auto()
+
+
+_KEY_PROBLEMS = (Problem.WRONG_KEY, Problem.MISSING_KEY, Problem.JAILED)
+"""These deserve a warning even while the node is starting."""
 
 
 class _Sample(NamedTuple):
@@ -66,14 +72,17 @@ class HealthMonitor(Collector):
         max_lag_seconds: float,
         observe: Callable[[], tuple[ReplicaStatistics, Height]],
         log: FilteringBoundLogger,
-        check_bridge: Callable[[], Iterable[tuple[Problem, str]]] = tuple,
+        checks: Sequence[Callable[[], Iterable[tuple[Problem, str]]]] = (),
     ) -> None:
-        """`observe` returns the replica's statistics and the highest height that is executed and stored."""
+        """`observe` returns the replica's statistics and the highest height that is executed and stored.
+
+        Each of the further `checks` returns the problems that it finds, with their descriptions.
+        """
+        self._checks = checks
         self._get_membership = get_membership
         self._window = max_lag_seconds + (genesis.parameters.idle_ms + genesis.parameters.commitment_interval_ms) / 1000
         self._observe = observe
         self._log = log
-        self._check_bridge = check_bridge
         statistics, stored = observe()
         self._samples = deque(
             [_Sample(trio.current_time(), statistics.finalized_height, stored, statistics.checkpoint_height)]
@@ -106,7 +115,7 @@ class HealthMonitor(Collector):
         self._logged = set(problems)
         if not problems:
             self._log.info("healthy", height=height)
-        elif Problem.STARTING in problems and Problem.WRONG_KEY not in problems:
+        elif Problem.STARTING in problems and problems.keys().isdisjoint(_KEY_PROBLEMS):
             self._log.info("unhealthy", height=height, problems=problems)
         else:
             self._log.warning("unhealthy", height=height, problems=problems)
@@ -115,7 +124,8 @@ class HealthMonitor(Collector):
         """Return a description of each current problem by its code. The result is empty if the node is healthy."""
         statistics, stored = self._observe()
         found = (*_check_duties(statistics), *self._check_peers(statistics), *self._check_progress(statistics, stored))
-        return {problem.value: description for problem, description in (*found, *self._check_bridge())}
+        found += tuple(each for check in self._checks for each in check())
+        return {problem.value: description for problem, description in found}
 
     def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
         membership = self._get_membership()

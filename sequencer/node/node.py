@@ -49,6 +49,7 @@ from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.publisher import Publisher
+from sequencer.node.seat import SeatChecker
 from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis
@@ -233,7 +234,7 @@ async def _run_services(
         config.health.max_lag_seconds,
         lambda: (replica.get_statistics(), publisher.height),
         log,
-        bridge.check_health,
+        [bridge.check_health, SeatChecker(home, replica).find_problems],
     )
     registry.register(health)
     backend = NodeBackend(

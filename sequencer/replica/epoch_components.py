@@ -82,6 +82,34 @@ class EpochComponents:
         head = self.engine.header.get_base(committee.size)
         return EpochComponents(config, self.services, recovery, replay, committee, head, self)
 
+    def with_new_key(self, config: ReplicaConfig) -> EpochComponents:
+        """Build this epoch's components again, as after a restart, for a key that has arrived late (K2).
+
+        A node without a seat adds nothing to its vote log, so the records that it has loaded are still complete (D1).
+        """
+        assert self.may_take_seat
+        engine, header, epoch = self.engine, self.engine.header, self.committee.epoch
+        head = header if header.epoch == epoch else header.get_base(self.committee.size)
+        stored = self.stored
+        if stored.finalized_header is not None and stored.finalized_header.view < head.view:
+            stored = replace(stored, finalized_header=None, finalization=None)
+        unordered = (each for each in stored.batches if each.header.position > head.cut[each.header.lane].position)
+        recovery = replace(
+            stored,
+            # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
+            snapshot=engine.take_snapshot() if engine.is_busy and header.height else None,
+            snapshot_header=header,
+            commitment=self.certifier.certificate,
+            batches=tuple(unordered),
+            headers=tuple(each for each in stored.headers if each.view > head.view),
+            certificates=tuple(each for each in stored.certificates if each.view > head.view),
+            vote_log_epoch=epoch,
+        )
+        replay = Replay(config, recovery, None if engine.is_busy else engine)
+        replay.snapshot_schedule = self.snapshot_schedule
+        self.services.rebind(replay.engine, self.committee)
+        return EpochComponents(config, self.services, recovery, replay, self.committee, head, self)
+
     def __init__(
         self,
         config: ReplicaConfig,
@@ -215,6 +243,11 @@ class EpochComponents:
     def has_ended(self) -> bool:
         """Whether the node has the proof that its epoch has ended. It may still have blocks of it to execute."""
         return self.services.follower.epoch > self.committee.epoch
+
+    @property
+    def may_take_seat(self) -> bool:
+        """Whether a further key could still make this node sign in this epoch."""
+        return self.index is None and not (self.is_catching_up or self.has_ended) and self.guard.alarm is None
 
     @property
     def may_enter_next_epoch(self) -> bool:

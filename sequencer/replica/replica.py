@@ -68,6 +68,7 @@ from sequencer.protocol.primitives import (
     ValidatorIndex,
     get_earliest,
 )
+from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.epoch_components import EpochComponents
@@ -346,7 +347,7 @@ class Replica:
             case events.EpochChangesLoaded():
                 _append(effects, self._services.block_server.on_epoch_changes_loaded(event))
             case events.KeysAdded(keys):
-                self._config = replace(self._config, keys=(*self._config.keys, keys))
+                self._on_keys_added(keys, effects, now)
             case events.SnapshotLoaded():
                 _append(effects, self._services.snapshot_server.on_loaded(event))
             case events.SnapshotChunkLoaded():
@@ -448,6 +449,15 @@ class Replica:
             case _:
                 return None
         return True
+
+    def _on_keys_added(self, keys: PrivateKeys, effects: list[out.Effect], now: Instant) -> None:
+        """Keep the keys for later epochs, and take the seat that the current committee has for them, if any (K2)."""
+        self._config = replace(self._config, keys=(*self._config.keys, keys))
+        if self._epoch.may_take_seat and self._config.find_member(self._epoch.committee)[0] is not None:
+            epoch = self._epoch.with_new_key(self._config)
+            epoch.guard.pause_if_stale(now)
+            self._replace_epoch(epoch, effects, now)
+            effects.append(out.UpdateMembership(self.membership))
 
     def _on_timer(self, now: Instant) -> None:
         self._services.mempool.on_timer(now)

@@ -17,7 +17,7 @@ from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items.assets import WITHDRAWN_PREFIX, make_fee_balance_key
-from sequencer.protocol.items.bundle import SET_EXIT, SET_KEYS, UNBOND, WITHDRAW, Bundle
+from sequencer.protocol.items.bundle import SET_EXIT, SET_KEYS, UNBOND, UNJAIL, WITHDRAW, Bundle
 from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -27,7 +27,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM
 
-EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, "unjail"})
+EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, UNJAIL})
 LARGE_WITHDRAWAL_GWEI = 1_000_000
 """0.001 ether. For each payee of this amount, an attacker loses the ether or pays for a claim on the L1."""
 SMALL_WITHDRAWAL_DIVISOR = 16

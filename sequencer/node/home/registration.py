@@ -9,11 +9,29 @@ from sequencer.node.home.key_sets import KeySet, add_key_set
 from sequencer.node.store.node_store import VOTE_LOG_DIRECTORY
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.chain.staking import Registration, make_registration
+from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import StoreError
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import Address, Digest
 
 _NEW_HOME = "create a new home with `sequencer init --candidate`"
+MAX_FILE_BYTES = 4_096
+
+
+class RegistrationFile(WireStruct, frozen=True):
+    """A registration with the network and the stake account that its proofs name. It holds no secret."""
+
+    chain_id: Digest
+    account: Address
+    registration: Registration
+
+    def to_bytes(self) -> bytes:
+        return encode(self)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> RegistrationFile:
+        """Decode a file, or raise `DecodeError`."""
+        return decode(data, cls, "registration")
 
 
 def make_home_registration(home: Home, account: Address) -> Registration:

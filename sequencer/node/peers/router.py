@@ -124,7 +124,12 @@ class MessageRouter:
 
     def update_membership(self, membership: Membership) -> None:
         """Connect to the validators of the current and neighbouring epochs, and disconnect from all others (E6)."""
+        previous = self._membership
         self._network.set_peers(self._set_membership(membership))
+        if membership.committee.epoch == previous.committee.epoch and membership.index != previous.index:
+            # Without a seat the replica has dropped this epoch's messages. Peers repeat them on a new connection (F5).
+            for name in tuple(self._peers):
+                self._network.reconnect(name)
 
     def _set_membership(self, membership: Membership) -> tuple[RemotePeer, ...]:
         remotes = self._directory.select_peers(membership.validators)

@@ -102,7 +102,10 @@ class PersistEpoch:
 
 @dataclass(frozen=True, slots=True)
 class UpdateMembership:
-    """Connect to these validators and disconnect from all others. `Replica.membership` has the initial value (E6)."""
+    """Connect to these validators and disconnect from all others. `Replica.membership` has the initial value (E6).
+
+    If the node gains a seat within an epoch, it must also reconnect to its peers, so that they repeat their messages.
+    """
 
     membership: Membership
 

@@ -106,7 +106,7 @@ class EpochChangesLoaded:
 
 @dataclass(frozen=True, slots=True)
 class KeysAdded:
-    """The operator has provided further keys, which the node uses from the next epoch that names them (K2)."""
+    """The operator has provided further keys, which the node uses as soon as its current committee lists them (K2)."""
 
     keys: PrivateKeys
 

@@ -384,6 +384,13 @@ class Devnet:
         urls = [self.get_url(each) for each in self._list_responding_validators()]
         unbond_validators([self.get_home(name) for name in names], urls)
 
+    def unjail_validators(self, *names: str) -> None:
+        """Let validators that were jailed for being offline be elected again. Raise `DevnetError` for any other."""
+        from sequencer.testing.devnet.candidates import unjail_validators
+
+        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        unjail_validators([self.get_home(name) for name in names], urls)
+
     def get_committee(self, node: str | None = None) -> list[str]:
         """Return the names in the current committee, according to `node` or else to a running validator."""
         validators = self.call(node or self._list_responding_validators()[0], "seq_validators")["validators"]

@@ -83,6 +83,15 @@ def unbond_validators(paths: Sequence[Path], urls: Sequence[str]) -> None:
     trio.run(_send_each, unbond, [read_home(path) for path in paths], urls)
 
 
+def unjail_validators(paths: Sequence[Path], urls: Sequence[str]) -> None:
+    """Send `unjail` for the validators with these homes."""
+
+    async def unjail(client: Client, home: Home) -> None:
+        _check("unjail", await client.unjail(_read_account(home.path)))
+
+    trio.run(_send_each, unjail, [read_home(path) for path in paths], urls)
+
+
 async def _send_each(
     send: Callable[[Client, Home], Awaitable[None]], homes: Sequence[Home], urls: Sequence[str]
 ) -> None:

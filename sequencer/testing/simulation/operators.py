@@ -75,7 +75,8 @@ class Operators:
                 idle.remove(movable[0])
                 self._scheduler.call_at(self._draw_time(), self._register, movable[0], candidate)
             else:
-                self._scheduler.call_at(self._draw_time(), self._join, candidate)
+                # Only a committee with more than four members can jail, so most candidates join at once.
+                self._scheduler.call_at(self._rng.choice((SECOND, SECOND, self._draw_time())), self._join, candidate)
         leavers: set[int] = set()
         for node in idle:
             action = self._rng.choice(("stay", "rotate", "unbond", "unbond", "bond"))

@@ -39,6 +39,33 @@ def test_stake_commands_bond_unbond_rotate_and_slash_a_running_validator(
         key = f"0x{read_home(home).keys.key_sets[1].public_key.hex()}"
         wait_until(lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the new key")
         assert stake("bond", "1", "--key", owner) == 0
+        assert stake("unjail", "--key", owner) == 1
+        assert "NOT_JAILED" in json.loads(capsys.readouterr().out)["reason"]
+
+        signed, address = (
+            str(tmp_path / "registration"),
+            f"0x{read_home(home).genesis.committee.validators[0].account.hex()}",
+        )
+        assert (
+            main(
+                [
+                    "stake",
+                    "export-registration",
+                    f"--home={home}",
+                    f"--account={address}",
+                    "--rotate",
+                    f"--out={signed}",
+                ]
+            )
+            == 0
+        )
+        assert stake("set-keys", "--registration", signed, "--key", "alice") == 2
+        assert stake("set-keys", "--registration", owner, "--key", owner) == 2
+        assert stake("set-keys", "--registration", signed, "--key", owner) == 0
+        key = f"0x{read_home(home).keys.key_sets[2].public_key.hex()}"
+        wait_until(
+            lambda: devnet.call(url, "seq_validators")["validators"][0]["public_key"] == key, 60, "the third key"
+        )
 
         node, file = read_home(home), tmp_path / "evidence.json"
         file.write_text(json.dumps([{"bytes": f"0x{make_evidence(node, view).hex()}"} for view in (1, 2)]))

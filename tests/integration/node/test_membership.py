@@ -13,6 +13,7 @@ from sequencer.cli.main import main
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, HomeError, NodeKeys, compute_peer_ids, read_home, write_home
+from sequencer.node.home.key_sets import KEY_SET_FILES
 from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing.devnet.network import make_validator_keys
@@ -38,7 +39,7 @@ async def wait_until_serving(cluster: NodeCluster, observer: str, homes: Collect
             while True:
                 if keys <= {each["public_key"] for each in (await client.call("seq_validators", {}))["validators"]}:
                     return
-                await cluster.wait_for_height(await cluster.get_height(observer) + 1, observer, seconds=MAX_SECONDS)
+                await trio.sleep(0.05)
 
 
 async def replace_home(cluster: NodeCluster, name: str) -> Home:
@@ -103,6 +104,84 @@ async def test_E6_stale_validator_and_a_full_node_with_only_a_seed_catch_up_thro
     (stale / "val3").rename(cluster.get_home("val3"))
     await cluster.start("val3")
     await wait_until_serving(cluster, "val3", [moved])
+    nursery.cancel_scope.cancel()
+
+
+async def get_problems(cluster: NodeCluster, name: str) -> dict[str, str]:
+    async with cluster.nodes[name].client as client:
+        return dict((await client.get_status()).problems)
+
+
+async def wait_for_problem(cluster: NodeCluster, name: str, problem: str, is_present: bool = True) -> None:
+    with trio.fail_after(MAX_SECONDS):
+        while True:
+            if (problem in await get_problems(cluster, name)) == is_present:
+                return
+            await trio.sleep(0.05)
+
+
+def has_logged(cluster: NodeCluster, name: str, problem: str) -> bool:
+    return any(entry["level"] == "warning" and problem in entry.get("problems", ()) for entry in cluster.read_log(name))
+
+
+@pytest.mark.slow
+async def test_K2_validator_reports_a_key_that_was_registered_from_a_copy_and_signs_once_it_arrives(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"), epoch_ms=EPOCH_MS)
+    shutil.copytree(cluster.get_home("val1"), tmp_path / "copy")
+    await cluster.start()
+    copy = rotate_keys(read_home(tmp_path / "copy"))
+    await register(cluster, copy)
+    await wait_until_serving(cluster, "val0", [copy])  # The chain of two halts here.
+    await wait_for_problem(cluster, "val1", "missing_key")
+    await wait_until(lambda: has_logged(cluster, "val1", "missing_key"), MAX_SECONDS)
+    assert "missing_key" not in await get_problems(cluster, "val0")
+
+    (tmp_path / "copy" / "keys" / "1").rename(cluster.get_home("val1") / "keys" / "1")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 3, seconds=MAX_SECONDS)
+    assert (await cluster.transfer("val1", 1)).status is Status.COMMIT
+    assert "missing_key" not in await get_problems(cluster, "val1")
+    nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+async def test_D1_validator_that_gets_its_key_back_within_an_epoch_continues_its_vote_log_and_its_lane(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
+    cluster, keys, hidden = NodeCluster(tmp_path, nursery), tmp_path / "val3" / "keys", tmp_path / "hidden"
+    await cluster.start()
+    assert (await cluster.transfer("val3", 1)).status is Status.COMMIT
+    await cluster.kill("val3")
+    rotate_keys(cluster.nodes["val3"].home)
+    hidden.mkdir()
+    for name in KEY_SET_FILES:
+        (keys / name).rename(hidden / name)
+    await cluster.start("val3")
+    await wait_for_problem(cluster, "val3", "missing_key")
+    await cluster.wait_for_height(await cluster.get_height("val0") + 5, "val3", seconds=MAX_SECONDS)
+
+    hidden.rename(keys / "2")
+    await wait_for_problem(cluster, "val3", "missing_key", is_present=False)
+    await assert_needed_for_a_quorum(cluster, "val2", "val3", "val0", "val1")
+    nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+async def test_K5_jailed_validator_says_so_and_serves_again_after_unjail(nursery: trio.Nursery, tmp_path: Path) -> None:
+    names = ("val0", "val1", "val2", "val3", "val4")
+    cluster = NodeCluster(tmp_path, nursery, names, epoch_ms=2 * EPOCH_MS, parameters={"jail_min_views": 8})
+    await cluster.start(*names[:4])
+    owner = cluster.stake_accounts["val4"]
+    async with cluster.nodes["val0"].client as client:
+        with trio.fail_after(3 * MAX_SECONDS):
+            while not (await client.get_stakes(owner.address)).stakes[0].is_jailed:
+                await cluster.wait_for_height(await cluster.get_height("val0") + 1, "val0", seconds=MAX_SECONDS)
+        await cluster.start("val4")
+        await wait_for_problem(cluster, "val4", "jailed")
+        assert (await client.unjail(owner)).status is Status.COMMIT
+    await wait_for_problem(cluster, "val4", "jailed", is_present=False)
+    await wait_until_serving(cluster, "val0", [cluster.nodes["val4"].home])
     nursery.cancel_scope.cancel()
 
 

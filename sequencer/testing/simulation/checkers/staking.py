@@ -43,9 +43,9 @@ class StakingChecker(Observer):
             self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected")
         if header.epoch > self._checked_epoch:
             self._checked_epoch = header.epoch
-            self._check_jailing(header.epoch, members)
+            self.check_jailing(header.epoch, members)
 
-    def _check_jailing(self, epoch: Epoch, elected: Collection[Address]) -> None:
+    def check_jailing(self, epoch: Epoch, elected: Collection[Address]) -> None:
         """Check the election at the end of `epoch` against the blocks that were finalized, and count the changes."""
         history, services = self._history, self._reference.staking.services
         jailed = {account for account, service in services.items() if service.is_jailed}

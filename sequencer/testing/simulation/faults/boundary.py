@@ -1,7 +1,7 @@
-"""Crashes between the steps with which a node ends one epoch and starts the next (E5).
+"""Crashes between the steps with which a node ends one epoch and starts the next (E5), and one that spans epochs.
 
-A fault is armed at its start time and waits for the next epoch change. The nodes then stay down for its duration. A
-crash point is a step in writing a record, syncing it and sending the messages that depend on it.
+A boundary crash is armed at its start time and waits for the next epoch change. The nodes then stay down for its
+duration. A crash point is a step in writing a record, syncing it and sending the messages that depend on it.
 """
 
 from __future__ import annotations
@@ -10,8 +10,17 @@ from collections.abc import Callable
 from functools import partial
 
 from sequencer.protocol.host.effects import Effect, PersistBlock, PersistEpoch, PersistEpochChange, PersistVote
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import (
+    MAX_END_US,
+    Fault,
+    FaultContext,
+    FaultFields,
+    FaultKind,
+    PlanContext,
+)
+from sequencer.testing.simulation.faults.process import inject_crash
 from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, ScheduledCrash, Survival
+from sequencer.testing.simulation.runtime.scheduler import SECOND
 
 TRIGGERS: tuple[Callable[[Effect], bool], ...] = (
     lambda effect: isinstance(effect, PersistVote) and effect.header is not None and effect.header.is_closing,
@@ -54,7 +63,14 @@ def _kill(fault: Fault, context: FaultContext, nodes: tuple[int, ...]) -> None:
             context.record_fired(node)
 
 
+def _draw_absence(context: PlanContext) -> FaultFields:
+    """Draw a crash that lasts from about the first newcomer's seat until late enough to be jailed (K5)."""
+    start_us, end_us = context.rng.randint(6 * SECOND, 16 * SECOND), context.rng.randint(24 * SECOND, MAX_END_US)
+    return start_us, end_us, (context.draw_node(),), (), 0
+
+
 KINDS = (
     FaultKind("boundary_crash", (2, 5), _draw_group, partial(_inject, False), needs_epochs=True),
     FaultKind("boundary_crash_all", (1, 2), _draw_all, partial(_inject, True), needs_epochs=True),
+    FaultKind("absence", (1, 1), _draw_absence, inject_crash, needs_epochs=True),
 )
