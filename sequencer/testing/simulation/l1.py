@@ -14,13 +14,17 @@ from hashlib import sha256
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.host.effects import Effect, PersistEpochChange
 from sequencer.protocol.host.events import L1EntriesFinalized
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.inbox import (
     ETHER,
     FORCED_ONLY_HEIGHT,
+    MAX_FORCED_GAS,
     MAX_FORCED_ITEM_BYTES,
+    WEI_PER_GWEI,
     AcceptedCheckpoint,
     Deposit,
     Entry,
@@ -34,6 +38,8 @@ from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import STOP_US
+from sequencer.testing.simulation.evm.allocation import BALANCE, CONTRACT, FORCING_KEY, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -45,6 +51,7 @@ POLL_US = 700 * MILLISECOND
 LAST_ENTRY_US = STOP_US - 5 * SECOND
 """Users add no entries after this time, so that the log can execute all of them before the run ends."""
 _SENDER = b"\x51" * 20
+_EVM_SENDER = b"\x52" * 20
 
 
 def make_l1_key(node: int) -> bytes:
@@ -122,7 +129,12 @@ class SimulatedL1(Observer):
     def _draw_entries(self) -> list[Entry]:
         """Return the entries of the next block. What a reorganization has removed is derived again from the chain."""
         rng, earlier = self._rng, [decode_entry(entry) for block in self._blocks for entry in block.entries]
-        entries: list[Entry] = []
+        chains = self._history.genesis.item_rules.evm_rollups
+        # The first entries fit one segment, so all EVM users have their ether before any of them sends a transaction.
+        users = [get_address(key).rjust(32, b"\0") for key in (*USER_KEYS, FORCING_KEY) if chains and not earlier]
+        entries: list[Entry] = [
+            Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
+        ]
         epoch = sum(isinstance(entry, AcceptedCheckpoint) for entry in earlier)
         if epoch in self._changes:
             entries.append(AcceptedCheckpoint(epoch, self._changes[epoch].commitment.height))
@@ -135,6 +147,9 @@ class SimulatedL1(Observer):
             entries.append(ForcedItem(payee, self._make_forced_bundle(sequence)))
             item = self._make_client_item() if rng.random() < 0.7 else rng.randbytes(rng.randint(1, 99))
             entries.append(ForcedItem(_SENDER, item[:MAX_FORCED_ITEM_BYTES]))
+            if chains:
+                nonce = sum(isinstance(entry, ForcedItem) and entry.sender == _EVM_SENDER for entry in earlier)
+                entries.append(ForcedItem(_EVM_SENDER, self._make_forced_transaction(min(chains), nonce)))
         return entries
 
     def _make_forced_bundle(self, sequence: int) -> bytes:
@@ -145,6 +160,14 @@ class SimulatedL1(Observer):
         window = (FORCED_ONLY_HEIGHT, FORCED_ONLY_HEIGHT)
         bundle = Bundle(self._history.genesis.chain_id, user, 0, sequence, *window, 0, (), legs)
         return SignedBundle(bundle, (self._user.sign(bundle.signing_bytes),)).item_bytes
+
+    def _make_forced_transaction(self, chain_id: int, nonce: int) -> bytes:
+        """Return an Ethereum transaction that writes a marker."""
+        marker = self._rng.randbytes(MARKER_BYTES)
+        transaction = Transaction(
+            chain_id=chain_id, nonce=nonce, max_fee_per_gas=GENEROUS_FEE, gas=MAX_FORCED_GAS, to=CONTRACT, data=marker
+        )
+        return encode_evm_item([sign_transaction(transaction, FORCING_KEY).raw])
 
     def _poll(self, node: SimulatedNode, is_faulty: bool) -> None:
         self._scheduler.call_after(POLL_US, self._poll, node, is_faulty)

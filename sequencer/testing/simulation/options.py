@@ -128,12 +128,12 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         return is_chosen or self.encrypted == "always" or (self.encrypted == "mixed" and seed % 5 >= 3)
 
     def has_evm(self, seed: int) -> bool:
-        """Return whether the seed has EVM rollups. They start with ether, which a network with an L1 must not."""
+        """Return whether the seed has EVM rollups. With an L1, deposits fund their users."""
         return self.evm == "always" or (self.evm == "mixed" and seed % 7 in (1, 4) and not self.has_l1(seed))
 
     def has_l1(self, seed: int) -> bool:
         """Return whether the seed has a simulated L1. Of the seeds with epochs, those that end in 50 to 99 do."""
-        return self.has_epochs(seed) and seed % 100 >= 50 and self.evm != "always"
+        return self.has_epochs(seed) and seed % 100 >= 50
 
     def count_nodes(self, seed: int) -> int:
         """Return the number of nodes that are or can become validators."""

@@ -466,7 +466,7 @@ def make_genesis(
         parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups
     if options.has_evm(seed):
-        rollups += make_evm_rollups()
+        rollups += make_evm_rollups(is_funded=not options.has_l1(seed))
         parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
     return Genesis(
         name=f"simulation {seed}",

@@ -50,11 +50,11 @@ def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
 
 
 @pytest.mark.parametrize("evm", ["mixed", "always"])
-def test_no_seed_has_both_evm_rollups_and_an_l1(evm: Literal["mixed", "always"]) -> None:
+def test_seeds_have_both_evm_rollups_and_an_l1_only_on_request(evm: Literal["mixed", "always"]) -> None:
     options = SimulationOptions(epochs="mixed", evm=evm)
     seeds = [seed for seed in range(300) if options.has_evm(seed)]
     assert len(seeds) >= 60
-    assert not any(map(options.has_l1, seeds))
+    assert any(map(options.has_l1, seeds)) == (evm == "always")
 
 
 def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request(

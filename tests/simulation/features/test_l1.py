@@ -11,6 +11,7 @@ from sequencer.testing.simulation import l1
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
+from tests.support.tools import needs_engine
 
 pytestmark = pytest.mark.slow
 
@@ -39,3 +40,10 @@ def test_B4_quorum_that_reads_unfinalized_blocks_is_reported(monkeypatch: pytest
 def test_B5_lost_deposit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(inbox, "return_deposit", lambda *_: None)
     assert "B5" in {violation.rule for violation in Simulation(50, QUIET).run().violations}
+
+
+@needs_engine
+def test_B5_B8_deposits_fund_evm_users_whose_traffic_runs_beside_forced_transactions() -> None:
+    result = Simulation(50, SimulationOptions(epochs="always", evm="always", faults=())).run()
+    assert result.violations == ()
+    assert result.evm["transactions_committed"] > result.evm["forced"] > 0

@@ -61,9 +61,10 @@ class InboxChecker(Observer):
                 self._history.report_shared("B8", self._height, f"forced item {index} was charged or excluded")
 
     def _check_supply(self, engine: ExecutionEngine) -> None:
-        """Add up all ether. The balances of external rollups are unknown here, so their reserves stand for them."""
+        """Add up all ether. Reserves stand for the balances of external rollups, and of EVM rollups (I27)."""
         rules = self._history.genesis.item_rules
-        held = [f"in_transit/{ETHER}", *(f"reserve/{rollup}/{ETHER}" for rollup in rules.executor_sets)]
+        opaque = (*rules.executor_sets, *rules.evm_rollups.values())
+        held = [f"in_transit/{ETHER}", *(f"reserve/{rollup}/{ETHER}" for rollup in opaque)]
         supply = sum(int(engine.get_system_value(key) or 0) for key in held)
         for namespace in (SYSTEM_NAMESPACE, *rules.embedded_rollups):
             entries = engine.get_state(namespace).get_entries()

@@ -7,17 +7,18 @@ from collections import Counter
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.state import read_account, read_storage
-from sequencer.protocol.ethereum.transaction import decode_transaction
+from sequencer.protocol.ethereum.transaction import decode_transaction, get_address
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.evm.allocation import BALANCE, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, MARKER_BYTES, USER_KEYS
 from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 
 _Legs = list[tuple[RollupId, IncludedTransaction]]
+_FORCING_USER = get_address(FORCING_KEY)
 
 
 class EvmChecker(Observer):
@@ -62,8 +63,10 @@ class EvmChecker(Observer):
     def _spend(self, legs: _Legs, is_decrypted: bool) -> None:
         """Check that an item ran only while its budgets were positive. A plaintext's gas was set aside in full (H6)."""
         spent = [(ENCRYPTED_BUDGET if is_decrypted else rollup, included.gas_used) for rollup, included in legs]
+        is_forced = legs[0][1].sender == _FORCING_USER  # A forced item may overdraw its budget (B8).
+        self.counts["forced"] += is_forced
         for budget, _ in spent:
-            if self._debts[budget] >= 1_000 * self._history.genesis.parameters.evm_gas_burst:
+            if not is_forced and self._debts[budget] >= 1_000 * self._history.genesis.parameters.evm_gas_burst:
                 self._history.report_shared("A34", self._height, f"an item ran although budget {budget} was spent")
         for budget, gas in spent:
             self._debts[budget] += 1_000 * gas
@@ -86,10 +89,11 @@ class EvmChecker(Observer):
             if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
                 problem = "a committed item lacks" if is_committed else "an aborted item has left"
                 self._history.report_shared("A32", self._height, f"{problem} its marker on rollup {rollup}")
+        supply = (len(USER_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
         for rollup, burned in self._burned.items():
             state = engine.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
-            surplus = sum(read_account(state, each).balance for each in addresses) + burned - len(USER_KEYS) * BALANCE
+            surplus = sum(read_account(state, each).balance for each in addresses) + burned - supply
             if surplus:
                 self._history.report_shared("I27", self._height, f"rollup {rollup} has {surplus} wei too many")
 

@@ -12,8 +12,9 @@ from sequencer.testing.simulation.evm.allocation import MARKER_BYTES, REVERT_GAS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_execution import EvmNetwork, EvmRollup, Origin, SealedBlock
-from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.entry import BlockPosition, LogEntry
 from sequencer_spec.types import item as spec
+from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.outcome import ItemResult, Status
 
 
@@ -30,7 +31,7 @@ class _MarkerRollup(EvmRollup):
 
 
 class EvmReferenceInterpreter(ReferenceInterpreter):
-    """The reference interpreter of a network that has EVM rollups but no L1."""
+    """The reference interpreter of a network that has EVM rollups."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem]) -> None:
         super().__init__(network, check_plaintext)
@@ -48,11 +49,21 @@ class EvmReferenceInterpreter(ReferenceInterpreter):
         if not isinstance(checked, spec.EvmBundle):
             return super().apply_item(index, item, checked, is_forced, is_decrypted)
         self.items.append((item, checked))
-        item_id, origin = spec.compute_item_id(item, checked), Origin.DECRYPTED if is_decrypted else Origin.ORDERED
+        item_id = spec.compute_item_id(item, checked)
+        origin = Origin.FORCED if is_forced else Origin.DECRYPTED if is_decrypted else Origin.ORDERED
         status, reason = self.evm.execute(checked, self._block.time_ms, origin)
         if status is not Status.INADMISSIBLE:
             self._decide(LogEntry(item_id, index, self._block, {}), status, reason, 0)
         return ItemResult(index, item_id, status, reason, 0)
+
+    def _apply_entry(self, block: BlockPosition, index: int, listed: ListedEntry) -> ItemResult:
+        message = listed.message if listed.entry[0] == DEPOSIT else None
+        if message is None or message.destination not in self.evm.rollups or not message.amount or any(message.to[:12]):
+            return super()._apply_entry(block, index, listed)
+        entry = LogEntry(listed.id, index, block, {}, is_forced=True)
+        self.reserves.held[message.destination, message.asset] += message.amount
+        self._decide(entry, *self.evm.deposit(listed))
+        return self._get_result(entry, "")
 
     def end_block(self) -> None:
         self.sealed = self.evm.end_block(self._block.time_ms)
