@@ -168,9 +168,9 @@ class L1Client(AsyncResource):
         """Call `attempt` until it succeeds, with growing delays and on the next endpoint after each failure.
 
         Raises:
-            ResponseError: The call reverted, or the last endpoint refused it.
+            ResponseError: The call reverted, or the only endpoint refused it.
             VerificationError: No endpoint serves the right chain.
-            SequencerError: The last attempt failed in another way.
+            SequencerError: The attempts failed in another way. The message has the latest cause of each endpoint.
         """
         started, delay, count = anyio.current_time(), MIN_RETRY_SECONDS, len(self._endpoints)
         errors: list[SequencerError] = []
@@ -184,9 +184,12 @@ class L1Client(AsyncResource):
                 errors.append(error)
             self._current = (used + 1) % count
             is_late = len(errors) >= count and anyio.current_time() - started > MAX_CALL_SECONDS
-            relevant = [error for error in errors[-count:] if error.check != "l1.chain_id"]
-            if len(errors) >= self._attempts or is_late or (len(errors) >= count and not relevant):
-                raise (relevant or errors)[-1]
+            latest = errors[-count:]
+            is_wrong_chain = len(latest) == count and all(error.check == "l1.chain_id" for error in latest)
+            if len(errors) >= self._attempts or is_late or is_wrong_chain:
+                if count == 1 or all(isinstance(error, VerificationError) for error in latest):
+                    raise latest[-1]
+                raise UnreachableError("; ".join(sorted(set(map(str, latest)))))
             if len(errors) % count == 0:
                 delay = max(delay, MIN_RATE_LIMIT_SECONDS) if failure is Failure.RATE_LIMIT else delay
                 await anyio.sleep(random.uniform(delay / 2, delay))

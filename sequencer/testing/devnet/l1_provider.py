@@ -7,7 +7,7 @@ import random
 import socket
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from typing import Any
 
 import trio
@@ -15,6 +15,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route
 
+from sequencer.api.l1_urls import remove_secrets
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer, read_body
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -33,13 +34,17 @@ _BLOCK_PARAMETERS = {
 class L1Provider:
     """Forwards single JSON-RPC calls at any path, subject to `faults`, which can be changed at any time."""
 
-    def __init__(self, upstream: Endpoint, seed: int = 0) -> None:
-        self._upstream = upstream
+    def __init__(self, upstream_url: str, seed: int = 0) -> None:
+        self._upstream_url = upstream_url
+        self._upstream = Endpoint(upstream_url, name="the L1")
         self._rng = random.Random(seed)
         self.url = ""
         self.faults = ProviderFaults()
         self.calls: Counter[str] = Counter()
         """The calls that have arrived, by method."""
+
+    async def aclose(self) -> None:
+        await self._upstream.aclose()
 
     async def handle(self, request: Request) -> Response:
         """Answer one HTTP request."""
@@ -66,7 +71,8 @@ class L1Provider:
                 result = await self._upstream.call(method, parameters)
             response: Response = JSONResponse({"jsonrpc": "2.0", **envelope, "result": result})
         except ResponseError as error:
-            response = _make_error(envelope, 200, error.code, error.message, error.data.get("data"))
+            message = remove_secrets(error.message, self._upstream_url)
+            response = _make_error(envelope, 200, error.code, message, error.data.get("data"))
         except UnreachableError:
             return Response("bad gateway", 502)
         except (ValueError, LookupError, TypeError, AttributeError):
@@ -113,8 +119,7 @@ def _make_error(envelope: dict[str, Any], status: int, code: int, message: str, 
 @asynccontextmanager
 async def serve_provider(upstream_url: str, listener: socket.socket | None = None) -> AsyncIterator[L1Provider]:
     """Serve a provider on a listening socket, by default on a free loopback port."""
-    async with Endpoint(upstream_url, name="the L1") as upstream, trio.open_nursery() as nursery:
-        provider = L1Provider(upstream)
+    async with aclosing(L1Provider(upstream_url)) as provider, trio.open_nursery() as nursery:
         server = JsonRpcServer(RpcConfig(), {}, [Route("/{path:path}", provider.handle, methods=["POST"])])
         provider.url = await server.start(nursery, listener)
         yield provider

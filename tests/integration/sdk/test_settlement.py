@@ -13,8 +13,10 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from p2p.memory import MemoryHub
 from sequencer.cli.main import main
-from sequencer.node.home.home import read_home
+from sequencer.node.home.home import change_setting, read_home
+from sequencer.node.node import NodeHooks, run_node
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
 from sequencer.protocol.chain.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
@@ -42,6 +44,7 @@ from sequencer.sdk.bridge import PartialCollectionError, PaymentJournal, Unconfi
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
+from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError
 from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
@@ -455,3 +458,28 @@ async def test_commands_that_lose_the_l1_after_paying_exit_with_3_and_resume_wit
     provider.faults = ProviderFaults(is_down=True)
     await run(*deposit, code=2)
     assert await count_sent() == 4
+
+
+async def test_validator_reports_that_its_fee_cap_holds_up_checkpoints_and_relays_once_fees_fall(
+    network: Network, l1_anvil: Anvil, tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    home = tmp_path / "net" / "a"
+    command = ["init", "--home", str(home.parent), "--validators", "a=127.0.0.1:21500", "--rollups", "alpha"]
+    command += ["--param", "epoch_ms=2000", "--l1", l1_anvil.url, "--l1-key", KEY.hex()]
+    assert await trio.to_thread.run_sync(main, [*command, "--recovery-address", "0x" + SENDER.hex()]) == 0
+    (home / "relayer.hex").write_text(RIVAL_KEY.hex())
+    settings = {"relayer_key_file": "relayer.hex", "poll_seconds": "0.1", "max_checkpoint_delay_seconds": "1"}
+    for name, value in settings.items():
+        change_setting(home, f"l1.{name}", value)
+    change_setting(home, "rpc.listen", "127.0.0.1:0")
+    await network.set_base_fee(3_000)
+    addresses = await nursery.start(run_node, read_home(home), NodeHooks(MemoryHub().create))
+    contract = await SettlementContract.connect(network.contract.l1, read_home(home).genesis.l1)
+    with trio.fail_after(100):
+        async with Client(addresses.rpc) as client:
+            while "fee cap" not in (await client.get_status()).problems.get("checkpoints_stuck", ""):
+                pass
+        assert (await contract.get_status()).anchored_epochs == 0
+        await network.set_base_fee(1)
+        while not (await contract.get_status()).anchored_epochs:
+            pass

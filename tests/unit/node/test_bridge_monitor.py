@@ -17,7 +17,8 @@ DAY = 86_400
 class Bridge:
     """A monitor of a bridge that works until a test changes its parts."""
 
-    def __init__(self, has_reader: bool = True) -> None:
+    def __init__(self, clock: MockClock, has_reader: bool = True) -> None:
+        self._clock = clock
         self.finalized = SimpleNamespace(inbox_count=0, anchored_epochs=0, block=SimpleNamespace(number=7), seen_at=0)
         self.reader: Any = SimpleNamespace(
             finalized=self.finalized, error=None, freeze_delay=7 * DAY, freezable_in_seconds=7 * DAY
@@ -34,40 +35,40 @@ class Bridge:
         parts: list[Any] = [self.inbox, lambda: self.anchoring, self.reader if has_reader else None, self.relayer]
         self._monitor = BridgeMonitor(L1Settings(), 3_600, *parts)
 
-    async def check_after(self, seconds: float, is_finalizing: bool = True) -> dict[str, str]:
+    def check_after(self, seconds: float, is_finalizing: bool = True) -> dict[str, str]:
         self.finalized.seen_at = trio.current_time() + seconds * is_finalizing
         list(self._monitor.check())
-        await trio.sleep(seconds)
+        self._clock.jump(seconds)
         return {problem.value: cause for problem, cause in self._monitor.check()}
 
 
-async def test_stuck_inbox_is_reported_with_its_current_cause(autojump_clock: MockClock) -> None:
-    bridge = Bridge()
-    assert await bridge.check_after(DAY) == {}
+async def test_stuck_inbox_is_reported_with_its_current_cause(mock_clock: MockClock) -> None:
+    bridge = Bridge(mock_clock)
+    assert bridge.check_after(DAY) == {}
     bridge.reader.error = "HTTP 429"
-    assert await bridge.check_after(30) == {}
+    assert bridge.check_after(30) == {}
     bridge.reader.error = "HTTP 503"
-    assert "HTTP 503" in (await bridge.check_after(31))["inbox_stuck"]
+    assert "HTTP 503" in (bridge.check_after(31))["inbox_stuck"]
     bridge.reader.error, bridge.missing = None, ["val2", "val3"]
     bridge.finalized.inbox_count = bridge.inbox.position.entry_count = 5
-    assert "val2, val3" in (await bridge.check_after(61))["inbox_stuck"]
+    assert "val2, val3" in (bridge.check_after(61))["inbox_stuck"]
     for bridge.inbox.executed_count in range(1, 6):
-        assert await bridge.check_after(50) == {}
-    assert set(await bridge.check_after(DAY, is_finalizing=False)) == {"inbox_stuck"}
+        assert bridge.check_after(50) == {}
+    assert set(bridge.check_after(DAY, is_finalizing=False)) == {"inbox_stuck"}
 
 
-async def test_validator_without_an_endpoint_names_the_setting(autojump_clock: MockClock) -> None:
-    assert "l1.url" in (await Bridge(has_reader=False).check_after(61))["inbox_stuck"]
+async def test_validator_without_an_endpoint_names_the_setting(mock_clock: MockClock) -> None:
+    assert "l1.url" in (Bridge(mock_clock, has_reader=False).check_after(61))["inbox_stuck"]
 
 
-async def test_missing_checkpoint_is_reported_before_the_freeze_nears(autojump_clock: MockClock) -> None:
-    bridge = Bridge()
+async def test_missing_checkpoint_is_reported_before_the_freeze_nears(mock_clock: MockClock) -> None:
+    bridge = Bridge(mock_clock)
     bridge.anchoring, bridge.relayer.problem = Anchoring(1, 0, False), "the fee cap is 50 gwei"
-    assert await bridge.check_after(1_800) == {}
-    assert "fee cap" in (await bridge.check_after(1_801))["checkpoints_stuck"]
+    assert bridge.check_after(1_800) == {}
+    assert "fee cap" in (bridge.check_after(1_801))["checkpoints_stuck"]
     bridge.reader.freezable_in_seconds = 3 * DAY
-    assert set(await bridge.check_after(1)) == {"checkpoints_stuck", "freeze_near"}
+    assert set(bridge.check_after(1)) == {"checkpoints_stuck", "freeze_near"}
     bridge.finalized.anchored_epochs, bridge.reader.freezable_in_seconds = 1, 6 * DAY
-    assert await bridge.check_after(DAY) == {}
+    assert bridge.check_after(DAY) == {}
     bridge.anchoring = Anchoring(9, 1, True)
-    assert set(await bridge.check_after(DAY)) == {"bridge_frozen"}
+    assert set(bridge.check_after(DAY)) == {"bridge_frozen"}

@@ -48,8 +48,12 @@ async def test_endpoints_that_are_down_or_of_another_chain_are_skipped_until_the
     async with L1Client("http://a, http://b http://c") as l1:
         l1.require_chain(1)
         assert await l1.call("method", []) == "c"
-        chains |= {"a": "0x5", "c": "0x5"}
+        chains["c"] = "0x5"
         l1.require_chain(1)
+        with pytest.raises(UnreachableError) as raised:
+            await l1.call("method", [])
+        assert all(f"http://{host}" in str(raised.value) for host in chains)
+        chains["a"] = "0x5"
         with pytest.raises(VerificationError):
             await l1.call("method", [])
         chains["b"] = "0x1"

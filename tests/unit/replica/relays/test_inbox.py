@@ -175,13 +175,13 @@ def test_B4_validators_that_have_read_different_amounts_certify_what_a_quorum_ha
     assert cluster.replicas[0].inbox.list_missing_signers() == [each.name for each in GENESIS.validators[2:]]
 
 
-SLICE_MS = 100
+SLICE_MS = 1_000
 LOOP = bytes.fromhex("5b5f56")
 EVM_GENESIS = add_l1(evm.make_evm_genesis(base=replace(GENESIS, parameters=replace(PARAMETERS, idle_ms=100))))
 
 
 class SlowEvmCluster(BridgeCluster):
-    """Takes `SLICE_MS` for each slice of EVM code, and has an account with ether on an EVM rollup."""
+    """Takes `SLICE_MS` whenever EVM code pauses, which a million gas do once. One account has ether for gas."""
 
     def __init__(self) -> None:
         super().__init__(EVM_GENESIS)
@@ -189,9 +189,11 @@ class SlowEvmCluster(BridgeCluster):
         self.finalize(self.block)
         self.run(30_000, lambda: all(each.inbox.executed_count for each in self.replicas.values()))
         self._nonce = 0
+        self._blocks: list[Segment] = []
 
     def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
-        super()._post(index, SLICE_MS if isinstance(event, events.Continued) else delay_ms, event)
+        is_slow = isinstance(event, events.Continued) and self.replicas[index].engine.is_running_evm
+        super()._post(index, SLICE_MS if is_slow else delay_ms, event)
 
     def submit_loop(self, gas: int) -> bytes:
         """Submit a transaction that spends all its gas, and return its id."""
@@ -205,18 +207,28 @@ class SlowEvmCluster(BridgeCluster):
 
     def add_deposits(self, count: int, readers: Iterable[int] = range(4)) -> None:
         self.block = make_block(*[deposit(1)] * count, after=self.block)
-        self.finalize(self.block, readers)
+        self._blocks.append(self.block)
+        self.read(readers)
+
+    def read(self, readers: Iterable[int] = range(4)) -> None:
+        """Deliver the L1 blocks that each replica lacks and has room for, as its reader would."""
+        for index in readers:
+            inbox = self.replicas[index].inbox
+            for block in self._blocks:
+                if inbox.room and block.end_index > inbox.position.entry_count:
+                    self.finalize(block, (index,))
 
 
 def test_B4_inbox_keeps_up_with_l1_blocks_that_come_faster_than_slow_transactions_run() -> None:
-    cluster = SlowEvmCluster()
-    for count in range(1, 41):
-        if count % 4 == 1:
-            last = cluster.submit_loop(1_000_000)  # It takes a second, which is four L1 blocks.
+    cluster, backlogs = SlowEvmCluster(), []
+    for count in range(100):
+        if count % 10 == 0:
+            last = cluster.submit_loop(1_000_000)
         cluster.add_deposits(1)
-        cluster.run(cluster.now_ms + 250)
-        assert count - cluster.replicas[0].inbox.executed_count < MAX_SEGMENTS - 8
-    cluster.run(cluster.now_ms + 60_000, lambda: cluster.balances == {40} and not cluster.replicas[0].is_pending(last))
+        cluster.run(cluster.now_ms + SLICE_MS // 10)  # Each transaction takes as long as ten L1 blocks.
+        backlogs.append(cluster.block.end_index - cluster.replicas[0].inbox.executed_count)
+    assert max(backlogs) < 50
+    cluster.run(cluster.now_ms + 60_000, lambda: is_executed(cluster, last))
     assert is_executed(cluster, last)
 
 

@@ -30,7 +30,7 @@ function makeControls({ faults, nodes }, message) {
   const half = Math.ceil(validators.length / 2);
   const groups = [validators.slice(0, half), validators.slice(half)];
   const listNodes = (fault) => (fault.groups?.length ? fault.groups : [fault.nodes]).map((names) => names.join(", ")).join(" | ");
-  const active = faults.map((fault) => `${fault.kind} (${listNodes(fault)})`).join("; ");
+  const active = faults.map((fault) => (fault.nodes.length ? `${fault.kind} (${listNodes(fault)})` : fault.kind)).join("; ");
   return [
     group(
       "Send a bundle",
