@@ -12,7 +12,8 @@ from sequencer.testing.simulation.evm.allocation import MARKER_BYTES, REVERT_GAS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_execution import EvmNetwork, EvmRollup, Origin, SealedBlock
-from sequencer_spec.execution.entry import BlockPosition, LogEntry
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import item as spec
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.outcome import ItemResult, Status
