@@ -86,7 +86,9 @@ nav:
           - guides/benchmarking.md
       - Running nodes:
           - operations.md
+          - guides/genesis.md
           - guides/staking.md
+          - guides/upgrades.md
           - guides/monitoring.md
           - guides/public-rpc.md
       - guides/*.md

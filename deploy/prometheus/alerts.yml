@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} was jailed for being offline; run sequencer stake unjail."
       - alert: SequencerNoProgress
-        expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled"} == 1
+        expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled|stopped"} == 1
         for: 1m
         labels:
           severity: critical

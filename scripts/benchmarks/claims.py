@@ -19,7 +19,7 @@ from typing import TypeVar
 from scripts.benchmarks.coordinator_throughput import GENESIS
 from sequencer.execution.engine.block_run import CLAIMS_PER_WORK
 from sequencer.execution.engine.claims import assign_claims
-from sequencer.execution.engine.engine import make_genesis_states
+from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.codec import decode, encode

@@ -14,7 +14,7 @@ import typer
 from typer import Argument, Option
 
 from sequencer.api.keys import read_passphrase
-from sequencer.cli import bundle
+from sequencer.cli import bundle, handover
 from sequencer.cli.bundle_trace import print_outcome
 from sequencer.cli.common import (
     CommandError,
@@ -364,6 +364,10 @@ def relay(
 
     with suppress(KeyboardInterrupt):
         _run(run, url, l1, genesis, as_json)
+
+
+app.command()(handover.approve)
+app.command()(handover.hand_over)
 
 
 def parse_gwei(name: str, text: str) -> int:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import combinations
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, NamedTuple
@@ -31,18 +32,32 @@ from sequencer.cli.common import (
     reject_options,
 )
 from sequencer.cli.evm import parse_address, parse_key
+from sequencer.cli.exports import SECTION as EXPORT_SECTION
+from sequencer.cli.exports import ExportFiles, ExportTrust, Predecessor, read_exports
 from sequencer.cli.keyring import resolve_address, resolve_allocation
+from sequencer.cli.members import (
+    FULL_NODE_RPC_PORT,
+    MEMBERS_FILE,
+    create_member,
+    describe_genesis,
+    join_genesis,
+    make_settings,
+)
 from sequencer.cli.output import print_result
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
     from p2p.addresses import HostPort
+    from sequencer.node.home.member import Member
+    from sequencer.protocol.chain.genesis import Genesis
+    from sequencer.testing.devnet.continuation import Continuation
     from sequencer.testing.devnet.genesis.executors import ExecutorConfig
+    from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec
 
 PORTS_PER_VALIDATOR = 4
 """Consecutive ports for votes, bulk data, public peers and RPC."""
 MAX_PEERS_FILE_BYTES = 1 << 20
-FULL_NODE_RPC_PORT = 8_700
+MEMBERS_SECTION = "Assembling a genesis without sharing secrets"
 
 
 class _L1Options(NamedTuple):
@@ -56,6 +71,31 @@ class _L1Options(NamedTuple):
 class _StakingOptions(NamedTuple):
     allowed: Sequence[bytes] | None
     stake: int | None
+
+
+class _NewNetwork(NamedTuple):
+    """The options that determine a genesis without a predecessor, apart from its members."""
+
+    name: str
+    rollups: str | None
+    allocations: Sequence[str]
+    state_files: Sequence[str]
+    parameters: Sequence[str]
+    staking: _StakingOptions
+
+    def make_config(self, validators: int) -> DevnetConfig:
+        from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
+        from sequencer.testing.devnet.network import DevnetConfig
+
+        rollups = DEFAULT_ROLLUPS if self.rollups is None else self.rollups
+        entries = (tuple(map(resolve_allocation, self.allocations)), tuple(self.state_files), tuple(self.parameters))
+        return DevnetConfig(validators, rollups, None, self.name, *entries, has_public_keys=False)
+
+    def add_stakes(self, genesis: Genesis) -> Genesis:
+        from sequencer.testing.devnet.genesis.stakes import set_stakes
+
+        keeps_unit = any(entry.startswith("stake_unit=") for entry in self.parameters)
+        return set_stakes(genesis, *self.staking, keeps_unit=keeps_unit)
 
 
 def init(
@@ -128,6 +168,40 @@ def init(
             help=f"RPC address on 127.0.0.1 by default, with port {FULL_NODE_RPC_PORT}, or PORT+3 for a candidate.",
         ),
     ] = None,
+    keys: Annotated[
+        str | None,
+        Option(
+            metavar="NAME=HOST:PORT",
+            rich_help_panel=MEMBERS_SECTION,
+            help="Step 1: generate only one node's keys in DIR, and their public description, DIR/member.json.",
+        ),
+    ] = None,
+    stake_account: Annotated[
+        str | None,
+        Option(
+            metavar="ACCOUNT", rich_help_panel=MEMBERS_SECTION, help="With --keys: the owner of a validator's stake."
+        ),
+    ] = None,
+    executes: Annotated[
+        str | None,
+        Option(metavar="ROLLUP", rich_help_panel=MEMBERS_SECTION, help="With --keys: make an executor instead."),
+    ] = None,
+    member: Annotated[
+        list[Path] | None,
+        Option(
+            metavar="FILE",
+            rich_help_panel=MEMBERS_SECTION,
+            help="Step 2: write only a genesis for these member.json files to DIR. Repeatable. "
+            "Step 3 is `init --home HOME --genesis DIR/genesis.bin` for each home of step 1.",
+        ),
+    ] = None,
+    export: ExportFiles = None,
+    predecessor: Predecessor = None,
+    trust: ExportTrust = None,
+    state_quota: Annotated[
+        list[str] | None,
+        Option(metavar="ROLLUP=BYTES", rich_help_panel=EXPORT_SECTION, help="Change a rollup's quota. Repeatable."),
+    ] = None,
     retain: Retain = None,
     retain_bytes: RetainBytes = None,
     passphrase_file: PassphraseFile = None,
@@ -140,7 +214,8 @@ def init(
     ether, except for the addresses in --alloc. With --l1, ether comes only from deposits, and someone must relay
     checkpoints. If the deployment's outcome is unclear, the exit code is 3 and repeating the command completes it.
     Only the genesis validators can validate, unless --allow-validator or --open-staking admits others. An EVM rollup
-    gets a random chain id unless --rollups gives it one.
+    gets a random chain id unless --rollups gives it one. With --export, the network inherits the rollups, parameters,
+    balances and bridge of another one.
     """
     try:
         l1 = None if l1 is None else make_absolute(l1)
@@ -150,46 +225,70 @@ def init(
     passphrase = read_passphrase(passphrase_file)
     if l1 is None:
         reject_options("requires --l1", freeze_delay=freeze_delay, recovery_address=recovery_address)
-    if full_node or candidate is not None:
-        option = "--full-node" if full_node else "--candidate"
-        reject_options(f"cannot be used with {option}", **{"candidate": candidate} if full_node else {"name": name})
-        reject_options(
-            f"cannot be used with {option}",
-            validators=validators,
-            rollups=rollups,
-            executors=executors,
-            alloc=alloc,
-            genesis_state=genesis_state,
-            param=param,
-            allow_validator=allow_validator,
-            open_staking=open_staking or None,
-            stake=stake,
-            freeze_delay=freeze_delay,
-            recovery_address=recovery_address,
-        )
-        if genesis is None:
-            raise CommandError(f"{option} requires --genesis FILE")
+    modes = {"validators": validators, "member": member, "keys": keys, "candidate": candidate}
+    mode = _choose_mode(modes | {"full-node": full_node or None}, genesis)
+    new_state = {"rollups": rollups, "alloc": alloc, "genesis_state": genesis_state}
+    deployment = {"freeze_delay": freeze_delay, "recovery_address": recovery_address}
+    continuing = {"export": export, "predecessor": predecessor, "trust": trust}
+    other_mode = f"cannot be used with --{mode}"
+    if mode != "validators":
+        reject_options(other_mode, executors=executors)
+    if mode not in ("validators", "member"):
+        choices = {"allow_validator": allow_validator, "open_staking": open_staking or None, "stake": stake}
+        reject_options(other_mode, **new_state, **deployment, **choices, param=param, state_quota=state_quota)
+    if mode not in ("validators", "member", "genesis"):
+        reject_options(other_mode, **continuing)
+    if mode not in ("validators", "member", "full-node"):
+        reject_options(other_mode, name=name)
+    if mode not in ("full-node", "candidate"):
+        reject_options("requires --full-node or --candidate", peers=peers, seeds=seeds, rpc=rpc)
+    if mode != "keys":
+        reject_options("requires --keys", stake_account=stake_account, executes=executes)
+
+    read_export = partial(read_exports, export, predecessor, trust, passphrase)
+    if keys is not None:
+        reject_options("belongs to step 3, which writes the settings", l1=l1, retain=retain, retain_bytes=retain_bytes)
+        result = _init_keys(home, keys, stake_account, executes, passphrase)
+    elif genesis is not None and mode == "genesis":
+        result = join_genesis(home, genesis, overrides, read_export)
+    elif genesis is not None:
         name, address = (name or "full0", None) if candidate is None else _parse_validator(candidate, "--candidate")
         result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase)
     else:
-        reject_options("requires --full-node or --candidate", genesis=genesis, peers=peers, seeds=seeds, rpc=rpc)
-        if validators is None:
-            raise CommandError("pass --validators to create a network, or --full-node or --candidate to join one")
-        result = _init_network(
-            home,
-            name or "network",
-            validators,
-            rollups,
-            alloc or (),
-            genesis_state or (),
-            param or (),
-            _parse_staking_options(allow_validator, open_staking, stake),
-            executors,
-            overrides,
-            passphrase,
-            None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json),
-        )
+        staking = _parse_staking_options(allow_validator, open_staking, stake)
+        plan: _NewNetwork | Continuation
+        if any(continuing.values()):
+            from sequencer.testing.devnet.continuation import Continuation
+
+            reject_options("cannot be used with --export, which determines it", **new_state, **deployment)
+            plan, deploy = Continuation(read_export(), name, param or (), state_quota or (), *staking), None
+        else:
+            reject_options("requires --export; a new rollup takes :state_quota=BYTES", state_quota=state_quota)
+            plan = _NewNetwork(name or "network", rollups, alloc or (), genesis_state or (), param or (), staking)
+            deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
+        if deploy is not None:
+            from sequencer.cli.deployment import resume_deployment
+
+            if (resumed := resume_deployment(home, deploy.url, deploy.key, as_json)) is not None:
+                print_result(resumed, as_json)
+                return
+        network, members = _generate(plan, validators, executors) if validators else _assemble(plan, member or ())
+        result = _write_network(home, network, members, overrides, passphrase, deploy)
     print_result(result, as_json)
+
+
+def _choose_mode(modes: Mapping[str, object], genesis: Path | None) -> str:
+    """Return the name of the option that says what to create. `--genesis` alone completes a member's home."""
+    chosen = [option for option, value in modes.items() if value is not None] or ["genesis"]
+    if len(chosen) > 1:
+        raise CommandError(f"--{chosen[0]} cannot be used with --{chosen[1]}")
+    if chosen == ["genesis"] and genesis is None:
+        raise CommandError("pass --validators to create a network, or --full-node or --candidate to join one")
+    if chosen[0] in ("full-node", "candidate") and genesis is None:
+        raise CommandError(f"--{chosen[0]} requires --genesis FILE")
+    if chosen[0] in ("validators", "member", "keys"):
+        reject_options("requires --full-node or --candidate", genesis=genesis)
+    return chosen[0]
 
 
 def _parse_staking_options(allowed: Sequence[str] | None, is_open: bool, stake: int | None) -> _StakingOptions:
@@ -211,58 +310,86 @@ def _parse_l1_options(
     return _L1Options(url, parse_key("--l1-key", key), freeze_delay, recovery, as_json)
 
 
-def _init_network(
+def _init_keys(
+    home: Path, entry: str, account: str | None, rollup: str | None, passphrase: bytes | None
+) -> dict[str, object]:
+    from sequencer.protocol.chain.genesis import NAME_PATTERN
+
+    if (account is None) == (rollup is None):
+        raise CommandError("--keys needs either --stake-account for a validator or --executes for an executor")
+    if rollup is not None and not NAME_PATTERN.match(rollup):
+        raise CommandError(f"--executes {rollup!r}: expected the name of a rollup")
+    name, address = _parse_validator(entry, "--keys")
+    return create_member(home, name, address, None if account is None else resolve_address(account), rollup, passphrase)
+
+
+def _generate(
+    plan: _NewNetwork | Continuation, validators: str, executors: str | None
+) -> tuple[NetworkSpec, list[Member]]:
+    """Generate the genesis together with the keys of all its nodes."""
+    from sequencer.node.home.member import describe_validator
+    from sequencer.testing.devnet.continuation import generate_continuation
+    from sequencer.testing.devnet.network import generate_network
+
+    addresses = parse_validators(validators)
+    configs = None if executors is None else [_parse_executor(entry) for entry in executors.split(",")]
+    _check_names("--executors", [*addresses, *(node.name for node in configs or ())])
+    if isinstance(plan, _NewNetwork):
+        network = generate_network(plan.make_config(len(addresses)), list(addresses), configs)
+        network = replace(network, genesis=plan.add_stakes(network.genesis))
+    else:
+        network = generate_continuation(plan, list(addresses), configs)
+    pairs = zip(network.genesis.committee.validators, network.keys, strict=True)
+    members: list[Member] = [
+        describe_validator(each.name, addresses[each.name], keys, each.account) for each, keys in pairs
+    ]
+    return network, [*members, *(executor.member for executor in network.executors)]
+
+
+def _assemble(plan: _NewNetwork | Continuation, paths: Sequence[Path]) -> tuple[NetworkSpec, list[Member]]:
+    """Assemble the genesis from the members' public keys. It has no accounts but theirs and those of `--alloc`."""
+    import secrets
+
+    from sequencer.node.home.member import ValidatorMember, read_members
+    from sequencer.testing.devnet.continuation import assemble_continuation
+    from sequencer.testing.devnet.network import NetworkSpec, make_genesis
+
+    members = read_members(paths)
+    validators = [f"{each.name}={each.address}" for each in members if isinstance(each, ValidatorMember)]
+    if not validators:
+        raise CommandError("--member: at least one of the files must describe a validator")
+    parse_validators(",".join(validators))
+    if not isinstance(plan, _NewNetwork):
+        return assemble_continuation(plan, members), members
+    genesis = make_genesis(plan.make_config(len(validators)), members, secrets.token_bytes(32))
+    return NetworkSpec(plan.add_stakes(genesis), (), ()), members
+
+
+def _write_network(
     directory: Path,
-    name: str,
-    validators: str,
-    rollups: str | None,
-    alloc: Sequence[str],
-    state_files: Sequence[str],
-    parameters: Sequence[str],
-    staking: _StakingOptions,
-    executors: str | None,
+    network: NetworkSpec,
+    members: Sequence[Member],
     overrides: Mapping[str, object],
     passphrase: bytes | None,
     l1: _L1Options | None,
 ) -> dict[str, object]:
-    from p2p.addresses import HostPort
-    from sequencer.cli.deployment import deploy_network, resume_deployment
-    from sequencer.node.home.config_file import override
-    from sequencer.testing.devnet.configs import make_configs
-    from sequencer.testing.devnet.directory import ACCOUNTS_DIRECTORY, GENESIS_FILE, write_network
-    from sequencer.testing.devnet.genesis.rollups import DEFAULT_ROLLUPS
-    from sequencer.testing.devnet.genesis.stakes import set_stakes
-    from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
+    """Write the genesis and the homes whose keys are known, and deploy the contract if there is to be a new one."""
+    from sequencer.cli.deployment import deploy_network
+    from sequencer.node.home.member import write_members
+    from sequencer.testing.devnet import directory as files
 
-    if l1 is not None and (resumed := resume_deployment(directory, l1.url, l1.key, l1.as_json)) is not None:
-        return resumed
-    rollups = DEFAULT_ROLLUPS if rollups is None else rollups
-    addresses = parse_validators(validators)
-    configs = None if executors is None else [_parse_executor(entry) for entry in executors.split(",")]
-    _check_names("--executors", [*addresses, *(node.name for node in configs or ())])
-    allocations = tuple(map(resolve_allocation, alloc))
-    config = DevnetConfig(
-        len(addresses), rollups, None, name, allocations, tuple(state_files), tuple(parameters), has_public_keys=False
-    )
-    network = generate_network(config, list(addresses), configs)
-    keeps_unit = any(entry.startswith("stake_unit=") for entry in parameters)
-    network = replace(network, genesis=set_stakes(network.genesis, *staking, keeps_unit=keeps_unit))
-    rpc_ports = [address.port + PORTS_PER_VALIDATOR - 1 for address in addresses.values()]
-    rpc_ports += range(FULL_NODE_RPC_PORT, FULL_NODE_RPC_PORT + len(network.executors))
-    settings = [
-        override(node, {"rpc.listen": HostPort("127.0.0.1", port), **overrides})
-        for node, port in zip(make_configs(network, addresses), rpc_ports, strict=True)
-    ]
+    settings = make_settings(members, overrides)
 
     def write(network: NetworkSpec) -> dict[str, object]:
-        write_network(directory, network, settings, is_devnet=False, passphrase=passphrase)
-        return {
-            "chain_id": "0x" + network.genesis.chain_id.hex(),
-            "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in network.genesis.rollups if rollup.chain_id},
-            "genesis": str(directory / GENESIS_FILE),
-            "homes": [str(directory / node.name) for node in settings],
-            "accounts": str(directory / ACCOUNTS_DIRECTORY),
-        }
+        result = {**describe_genesis(network.genesis), "genesis": str(directory / files.GENESIS_FILE)}
+        if not network.keys:
+            files.prepare_directory(directory)
+            files.write_public_files(directory, network, settings)
+            write_members(directory / MEMBERS_FILE, members)
+            return result
+        files.write_network(directory, network, settings, is_devnet=False, passphrase=passphrase)
+        homes = [str(directory / node.name) for node in settings]
+        return {**result, "homes": homes, "accounts": str(directory / files.ACCOUNTS_DIRECTORY)}
 
     return write(network) if l1 is None else deploy_network(directory, network, write, *l1)
 
@@ -284,7 +411,7 @@ def _init_node(
     from sequencer.api.genesis_file import read_genesis
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
-    from sequencer.node.home.home import compute_peer_ids, write_home
+    from sequencer.node.home.home import compute_peer_ids, read_state_file, write_home
     from sequencer.testing.devnet.configs import choose_listen_address
     from sequencer.testing.devnet.network import make_full_node_keys, make_validator_keys
 
@@ -303,7 +430,8 @@ def _init_node(
         first_ports = {peer: replace(public, port=max(0, public.port - 2)) for peer, public in follows.items()}
         settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address, "p2p.peers": first_ports}
     keys = make_full_node_keys(None, name) if address is None else make_validator_keys(secrets.token_bytes(32), name)
-    write_home(home, override(NodeConfig(name), settings), keys, genesis, passphrase=passphrase)
+    config, state = override(NodeConfig(name), settings), read_state_file(genesis_file.parent, genesis)
+    write_home(home, config, keys, genesis, passphrase=passphrase, inherited_state=state)
     return {
         "chain_id": "0x" + genesis.chain_id.hex(),
         "home": str(home),

@@ -39,7 +39,7 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 app.command(cls=SectionedCommand)(devnet.devnet)
-app.command()(init.init)
+app.command(cls=SectionedCommand)(init.init)
 app.command()(query.status)
 app.command()(workloads.example)
 app.command()(simulate.simulate)

@@ -1,4 +1,4 @@
-"""The `node` command, which runs one node, and its subcommands for the node's settings and execution client."""
+"""The `node` command, which runs one node, and its subcommands for the node's settings, state and execution client."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from typer import Argument, Context, Exit, Option, Typer
 from p2p.lazy_imports import defer_imports
 from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
+from sequencer.cli.exports import export
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 app = Typer(subcommand_metavar="[COMMAND [ARGS]...]")
 config_app = Typer(help="Check, edit and document a node's config.toml.")
 adapter_app = Typer(help="Serve the execution API for an executor.")
+app.command()(export)
 app.add_typer(config_app, name="config")
 app.add_typer(adapter_app, name="adapter")
 

@@ -2,11 +2,12 @@
 
 Each subpackage imports only those listed before it.
 
-messaging   tracks cross-rollup messages and delivers each exactly once
-staking     holds stakes and elects committees
-atomicity   admits items and decides whether each bundle commits or aborts
-engine      executes whole blocks, computes commitments and serves queries and snapshots
-proofs      builds the proof files that `sequencer.protocol.light` verifies
+messaging      tracks cross-rollup messages and delivers each exactly once
+staking        holds stakes and elects committees
+atomicity      admits items and decides whether each bundle commits or aborts
+engine         executes whole blocks, computes commitments and serves queries and snapshots
+proofs         builds the proof files that `sequencer.protocol.light` verifies
+continuation   verifies exports, and derives the state that a new genesis inherits from them
 
 Start reading at `engine.engine.ExecutionEngine` and `atomicity.coordinator.Coordinator`.
 """

@@ -33,7 +33,7 @@ from sequencer.node.executor.client_services import check_client, run_client_ser
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError
-from sequencer.node.home.home import Home, check_storage
+from sequencer.node.home.home import Home, check_storage, read_state_file
 from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
@@ -55,6 +55,7 @@ from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import InvariantViolation, StoreError
+from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_schedule import SnapshotLimits
@@ -123,9 +124,7 @@ async def run_node(
     check_storage(home.path)
     check_client(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
-    store = await trio.to_thread.run_sync(
-        partial(_open_store, home, hooks.sync_file, is_validator=home.keys.is_validator)
-    )
+    store = await trio.to_thread.run_sync(open_store, home, hooks.sync_file)
     with ExitStack() as stack:
         stack.callback(store.close)
         log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
@@ -164,7 +163,9 @@ def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
 
 
-def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeStore:
+def open_store(home: Home, sync_file: SyncFile = sync_data) -> NodeStore:
+    """Lock a home and open its store. Raise `LocalError` if a node is running there."""
+    is_validator = home.keys.is_validator
     disk = Disk(Durability(home.config.storage.durability), sync_file)
     options = StoreOptions(
         retain_heights=home.config.storage.retain_heights, retain_bytes=home.config.storage.retain_bytes
@@ -172,11 +173,12 @@ def _open_store(home: Home, sync_file: SyncFile, *, is_validator: bool) -> NodeS
     return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
 
-async def _load_replica(home: Home, store: NodeStore) -> Replica:
-    """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
+def make_replica_config(home: Home) -> ReplicaConfig:
+    """Return the settings of a home's replica. Raise `LocalError` if a key or a VM does not match the genesis."""
+    last_epoch = home.config.upgrade.last_epoch
     snapshot_bytes = min(SnapshotLimits().max_bytes, home.config.storage.retain_bytes // MIN_SNAPSHOTS_PER_RETENTION)
     executor = find_executor_identity(home)
-    config = ReplicaConfig(
+    return ReplicaConfig(
         home.genesis,
         tuple(keys.to_private_keys() for keys in home.keys.key_sets),
         verify_ed25519,
@@ -186,10 +188,26 @@ async def _load_replica(home: Home, store: NodeStore) -> Replica:
         is_rollback_checked=not home.config.devnet.behaviours,  # Behaviours sign outside the vote log.
         snapshot_limits=SnapshotLimits(max_bytes=snapshot_bytes),
         trust=home.config.sync.get_trust(),
+        last_epoch=None if last_epoch < 0 else last_epoch,
         local_retain_heights=home.config.storage.retain_heights,
         vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
     )
-    return await run_abandonable(lambda: Replica(config, store.load()))
+
+
+def add_inherited_state(home: Home, stored: RecoveredState) -> RecoveredState:
+    """Add the initial state of a continuation if the store has no snapshot to start from."""
+    if stored.snapshot is not None:
+        return stored
+    return replace(stored, inherited_state=read_state_file(home.path, home.genesis))
+
+
+async def _load_replica(home: Home, store: NodeStore) -> Replica:
+    """Recover the replica from the store. Blocks are replayed in a thread so that signals can still stop the node."""
+    config = make_replica_config(home)
+    replica = await run_abandonable(lambda: Replica(config, add_inherited_state(home, store.load())))
+    if config.last_epoch is not None and config.last_epoch < (epoch := replica.committee.epoch):
+        raise ConfigError("upgrade.last_epoch", f"the node is already in epoch {epoch}; choose a later one, or -1")
+    return replica
 
 
 async def _run_services(

@@ -12,7 +12,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.light.trust import TrustedEpoch
-from sequencer.protocol.primitives import RollupId, ValidatorIndex
+from sequencer.protocol.primitives import Epoch, RollupId, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.attestation.attester import ExecutorIdentity
@@ -45,6 +45,8 @@ class ReplicaConfig:
     snapshot_limits: SnapshotLimits = field(default_factory=SnapshotLimits)
     trust: TrustedEpoch | None = field(default=None, kw_only=True)
     """An epoch change that the operator vouches for (E13)."""
+    last_epoch: Epoch | None = field(default=None, kw_only=True)
+    """The epoch at whose end the operator wants the node to stop (U1)."""
     local_retain_heights: int | None = None
     """The operator's choice of retention, which replaces the genesis parameter (L7)."""
     vms: Mapping[str, VMDefinition] = field(default_factory=lambda: BUILTIN_VMS)

@@ -252,7 +252,13 @@ class EpochComponents:
     @property
     def may_enter_next_epoch(self) -> bool:
         """Whether the node has finished its epoch and can replace these components (E5)."""
-        return self.epoch_end.is_complete and self.guard.alarm is None and not self.services.installer.is_running
+        is_free = self.guard.alarm is None and not self.services.installer.is_running
+        return self.epoch_end.is_complete and is_free and not self.has_stopped
+
+    @property
+    def has_stopped(self) -> bool:
+        """Whether the node has executed the closing block of the last epoch that its operator allows (U1)."""
+        return self.committee.epoch == self.config.last_epoch and self.epoch_end.is_closed
 
     def list_abandoned(self, committee: Committee) -> list[Batch]:
         """Return the unordered batches of the validators that are not connected or not in the next committee (E5)."""

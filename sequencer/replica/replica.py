@@ -262,6 +262,11 @@ class Replica:
         """The session with this executor's execution client, if it has one. Callers must not modify it."""
         return self._services.attestations.client
 
+    @property
+    def has_stopped(self) -> bool:
+        """Whether the last epoch that the operator allows has closed, so that nothing more is ordered (U1)."""
+        return self._epoch.has_stopped
+
     def get_alarm(self) -> str | None:
         """Return the safety violation that makes this node's results untrustworthy, if any (C2, E2)."""
         return self._epoch.guard.alarm

@@ -98,6 +98,8 @@ class ReplicaStatistics:
     """Event counts by name."""
     inbox_halt_reason: str | None = None
     """Why the node no longer signs segments of the L1 inbox, if it has stopped (B7)."""
+    has_stopped: bool = False
+    """Whether the node has reached the end of its last epoch and has the proof of it (U1)."""
     key_mismatch: str | None = None
     """Which keys of this validator are not the registered ones, if any (H7, E5)."""
 
@@ -126,6 +128,7 @@ def collect_statistics(epoch: EpochComponents, own_counters: Counter[str], sync_
     services, mempool = epoch.services, epoch.services.mempool.counters
     return ReplicaStatistics(
         role=epoch.guard.role,
+        has_stopped=epoch.has_stopped and epoch.epoch_end.is_complete,
         observer_reason=epoch.guard.observer_reason,
         clock_skew_ms=services.clock_skew.skew_ms,
         alarm=epoch.guard.alarm,

@@ -11,6 +11,7 @@ class Tag(bytes, enum.Enum):
 
     GENESIS = b"ssq-gene"
     GENESIS_BLOCK = b"ssq-gblk"
+    INHERITED_STATE = b"ssq-stat"
     BLOCK = b"ssq-blck"
     BATCH_HEADER = b"ssq-bhdr"
     BATCH_PAYLOAD = b"ssq-bpay"

@@ -1,13 +1,15 @@
-"""Inspect the real command-line interface without running a command."""
+"""Inspect the real command-line interface, or run its commands in this process."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+import pytest
 from typer.core import TyperGroup
 
-from sequencer.cli.main import build_command
+from sequencer.cli.main import build_command, main
 
 ROOT_COMMAND = build_command()
 
@@ -29,3 +31,15 @@ def parse_arguments(arguments: Sequence[str]) -> dict[str, Any]:
         assert child is not None
         command = child
     return dict(command.make_context("sequencer", rest).params)
+
+
+class JsonCli:
+    """Runs commands with `--json` in this process, checks their exit codes and returns their results."""
+
+    def __init__(self, capture: pytest.CaptureFixture[str]) -> None:
+        self._capture = capture
+
+    def __call__(self, *arguments: object, code: int = 0) -> Any:
+        returned, output = main([*map(str, arguments), "--json"]), self._capture.readouterr()
+        assert returned == code, output
+        return json.loads(output.out.splitlines()[-1])

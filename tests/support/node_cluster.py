@@ -97,6 +97,12 @@ class NodeCluster:
     def get_home(self, name: str) -> Path:
         return self._directory / name
 
+    def move(self, directory: Path, member: str) -> None:
+        """Use the homes of another network from now on. `member` names one of them."""
+        self._directory, self.genesis = directory, read_home(directory / member).genesis
+        self.hub = MemoryHub()
+        self._make_network = self.hub.create
+
     async def start_full_node(self, name: str) -> None:
         """Create and start a full node that follows all validators."""
         seed = hashlib.sha256(name.encode()).digest()

@@ -296,7 +296,7 @@ class Coordinator:
         """Apply an inbox entry other than a forced item. No limit can refuse it (B3, B5)."""
         entry, outcome = listed.entry, COMMIT
         if not isinstance(entry, Deposit):
-            inbox.record_notice(self._system, entry)
+            inbox.record_notice(self._system, entry, self._config.first_l1_epoch)
         elif entry.gwei and entry.rollup in self._config.balance_rollups:
             message = entry.to_message(listed.index)
             self._system.add(reserves.make_in_transit_key(ETHER), entry.gwei)

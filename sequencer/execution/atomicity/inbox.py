@@ -57,13 +57,13 @@ def admit_segment(system: Journal, certified: CertifiedSegment, committee: Commi
     return None
 
 
-def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
-    """Record what the contract has reported about itself (B3)."""
-    if isinstance(entry, AcceptedCheckpoint):
-        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch + 1, U64_MAX))
-        system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
-    else:
+def record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze, first_epoch: int) -> None:
+    """Record what the contract has reported about itself (B3). Checkpoints below `first_epoch` are a predecessor's."""
+    if isinstance(entry, Freeze):
         system.set(inbox.BRIDGE_FROZEN_KEY, 1)
+    elif entry.epoch >= first_epoch:
+        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch - first_epoch + 1, U64_MAX))
+        system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
 
 
 def return_deposit(system: Journal, deposit: Deposit) -> None:

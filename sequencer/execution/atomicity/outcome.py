@@ -47,6 +47,8 @@ class ExecutionConfig:
     """The rollups whose VMs are not built in."""
     balance_rollups: Collection[RollupId] = ()
     """The rollups that can receive messages, and so deposits (A19, B5)."""
+    first_l1_epoch: int = 0
+    """The settlement contract's number for epoch 0 (U5)."""
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
 

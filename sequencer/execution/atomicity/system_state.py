@@ -15,25 +15,16 @@ Its sequence number is a nonce from one of the payer's 16 counters, called chann
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY, Quotas, check_prepaid_room, make_size_key
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY, Quotas, check_prepaid_room
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.fees import CHANNEL_BYTES
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Height, RollupId, StateValue
-from sequencer.protocol.state.journal import Journal, measure_entry
+from sequencer.protocol.primitives import Address, Height, RollupId
+from sequencer.protocol.state.journal import Journal
 
 BURNED_KEY = "burned"
 HELD_KEY = "held"
-
-
-def make_genesis_entries(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the initial fee balances and state sizes."""
-    balances = [(make_fee_balance_key(address), amount) for address, amount in genesis.fee_balances if amount > 0]
-    states = {SYSTEM_NAMESPACE: tuple(balances)} | {each.id: each.state for each in genesis.rollups}
-    sizes = {each: sum(measure_entry(key, value) for key, value in states[each]) for each in genesis.state_quotas}
-    return [*balances, *((make_size_key(namespace), size) for namespace, size in sizes.items() if size)]
 
 
 def check_admission(

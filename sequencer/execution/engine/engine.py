@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
@@ -32,12 +31,11 @@ from sequencer.execution.engine.commitments import (
 from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
-from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
-from sequencer.execution.staking.genesis import make_genesis_stakes
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import is_checkpoint_block
@@ -59,10 +57,8 @@ from sequencer.protocol.results.claims import EpochClaims, compute_claims_root
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import StateTree, build_tree
-from sequencer.vm.builtin.assets import verify_genesis_assets
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.vm import seal_genesis
 from sequencer.vm.interface import VM, BlockContext
 from sequencer.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
 
@@ -87,18 +83,8 @@ def make_execution_config(
         tuple(genesis.item_rules.evm_rollups.values()),
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
         frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
+        0 if genesis.l1 is None else genesis.l1.first_epoch,
     )
-
-
-def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
-    """Return the initial state of every namespace, or raise `LocalError` if the genesis balances are invalid."""
-    verify_genesis_assets(genesis)
-    system = make_genesis_stakes(genesis) + system_state.make_genesis_entries(genesis) + make_genesis_reserves(genesis)
-    states = {SYSTEM_NAMESPACE: build_tree(system)}
-    states.update((rollup.id, build_tree(rollup.state)) for rollup in genesis.rollups)
-    for rollup in genesis.item_rules.evm_rollups.values():
-        states[rollup] = seal_genesis(states[rollup], genesis.get_rollup(rollup), genesis)
-    return states
 
 
 def select_states(
@@ -121,6 +107,7 @@ class ExecutionEngine(ExecutedState):
         genesis: Genesis,
         external_rollups: frozenset[RollupId] = NO_ROLLUPS,
         vms: Mapping[str, VMDefinition] = BUILTIN_VMS,
+        inherited_state: bytes | None = None,
     ) -> None:
         """Start at height 0.
 
@@ -128,12 +115,13 @@ class ExecutionEngine(ExecutedState):
             genesis: The network definition.
             external_rollups: The external rollups that this node executes.
             vms: The VM definitions by name. They must cover the rollups that this node executes.
+            inherited_state: The state that the genesis names, if it has a predecessor.
 
         Raises:
-            LocalError: The genesis has invalid balances or an unknown VM, or a listed rollup is not external.
+            LocalError: The initial state is invalid, a VM is unknown, or a listed rollup is not external.
         """
         config = make_execution_config(genesis, external_rollups, vms)
-        states = make_genesis_states(genesis)
+        states = make_genesis_states(genesis, inherited_state)
         entries = make_genesis_execution_entries(states)
         commitment = make_genesis_commitment(genesis, entries)
         local_states = select_states(config, states, external_rollups)

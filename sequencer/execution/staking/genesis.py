@@ -8,18 +8,19 @@ from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import encode_candidates
 from sequencer.execution.staking.service import Service, make_service_key
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import U64_MAX, encode
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.primitives import StateValue
+from sequencer.protocol.codec import encode
+from sequencer.protocol.primitives import Address, StateValue
+
+
+def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
+    """Return the bonded stake of each genesis validator's account."""
+    return {each.account: each.power * genesis.parameters.stake_unit for each in genesis.committee.validators}
 
 
 def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:
-    """Return the initial staking records, or raise `LocalError` if the supply of fee units would exceed a u64."""
+    """Return the initial staking records."""
     validators, unit = genesis.committee.validators, genesis.parameters.stake_unit
-    stakes = {validator.account: validator.power * unit for validator in validators}
-    supply = sum(stakes.values()) + sum(amount for _, amount in genesis.fee_balances)
-    if supply > U64_MAX:
-        raise LocalError(f"genesis.fee_balances: the total with all stakes is {supply}, above the limit of {U64_MAX}")
+    stakes = map_genesis_stakes(genesis)
     entries: dict[str, StateValue] = {ledger.STAKED_KEY: sum(stakes.values())}
     entries[ledger.VALIDATOR_IDS_KEY] = len(validators)
     for validator in validators:

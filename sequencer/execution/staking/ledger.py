@@ -14,6 +14,7 @@ The records that change have a fixed width, so the end of an epoch does not alte
 from __future__ import annotations
 
 import struct
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from sequencer.execution.staking.committees import ReadState
@@ -21,7 +22,7 @@ from sequencer.protocol.chain.staking import HOST_ROLES, KeyRole
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.items.bundle import is_valid_key
-from sequencer.protocol.primitives import Address, Epoch
+from sequencer.protocol.primitives import Address, Epoch, StateValue
 
 EPOCH_KEY = "epoch"
 STAKED_KEY = "staked"
@@ -116,3 +117,9 @@ def read_key_record(read: ReadState, record_key: str) -> KeyRecord | None:
     """Return the record under a result of `make_record_key`, or None if that key was never registered."""
     value = read(record_key)
     return KeyRecord(*_KEY_RECORD.unpack(value)) if isinstance(value, bytes) else None
+
+
+def list_stakes(system: Mapping[str, StateValue]) -> list[tuple[Address, Stake]]:
+    """Return every account that has ever bonded, with its stake."""
+    accounts = (bytes.fromhex(key.removeprefix("stake/")) for key in system if key.startswith("stake/"))
+    return [(account, read_stake(system.get, account)) for account in accounts]

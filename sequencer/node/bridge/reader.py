@@ -171,7 +171,7 @@ class L1Reader(Collector):
             return FinalizedState(block, now, 0, 0, None)
         if self.finalized is not None and self.finalized.inbox_count == count:  # Each change appends an entry.
             return self.finalized._replace(block=block, seen_at=now)
-        epochs = await read("anchoredEpochs()(uint64)", block=block.number)
+        epochs = await self._contract.count_anchored(block.number)
         deadline = await read("freezableAt()(uint256)", block=block.number)
         has_deadline = deadline < 2**255 and not await read("isFrozen()(bool)", block=block.number)
         return FinalizedState(block, now, count, epochs, deadline if has_deadline else None)

@@ -2,6 +2,8 @@
 
     config.toml           `NodeConfig`, read at startup
     genesis.bin           the canonical encoding of the genesis
+    state.bin             the state that the genesis inherits, if it continues another network
+    member.json           the public keys of a node whose operator generated them before the genesis
     chain_id              the network that the keys and data belong to, which exposes a replaced genesis
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/l1.pem           signs checkpoints for the L1 contract (validators only)
@@ -38,11 +40,14 @@ from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, rea
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import initialize_store
 from sequencer.protocol.chain.genesis import ANVIL_VM, Genesis
+from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES, compute_state_hash
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
 
 CHAIN_ID_FILE = "chain_id"
 GENESIS_FILE = "genesis.bin"
+STATE_FILE = "state.bin"
+MEMBER_FILE = "member.json"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
 KEY_FILES = {
@@ -106,15 +111,21 @@ def write_home(
     accounts: Sequence[DevAccount] | None = None,
     *,
     passphrase: bytes | None = None,
+    inherited_state: bytes | None = None,
 ) -> None:
-    """Create a home that only the current user can access. A passphrase encrypts its key files.
+    """Create a home by `write_keys` and `complete_home`. Nothing is written if the settings are invalid."""
+    role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
+    _render_checked(config, role, genesis, is_devnet=accounts is not None)
+    write_keys(path, keys, passphrase)
+    complete_home(path, config, genesis, accounts, inherited_state)
+
+
+def write_keys(path: Path, keys: NodeKeys, passphrase: bytes | None) -> None:
+    """Start a home that only the current user can access. A passphrase encrypts its key files.
 
     Raises:
-        LocalError: The settings are invalid, or `path` already contains a home.
+        LocalError: `path` already contains a home.
     """
-    role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
-    text = render_config(config, role).encode(errors="surrogateescape")
-    _parse_config(text, role, genesis, is_devnet=accounts is not None)
     _check_path_length(path)
     if (path / CONFIG_FILE).exists() or (path / KEY_DIRECTORY).exists():
         raise LocalError(f"{path} is already a node home; choose another directory")
@@ -126,14 +137,56 @@ def write_home(
     for number, key_set in enumerate(keys.key_sets):
         (add_key_set if number else write_key_set)(path / KEY_DIRECTORY, key_set, passphrase)
     Disk().sync_directory(path / KEY_DIRECTORY)
+
+
+def complete_home(
+    path: Path,
+    config: NodeConfig,
+    genesis: Genesis,
+    accounts: Sequence[DevAccount] | None = None,
+    inherited_state: bytes | None = None,
+) -> None:
+    """Add the genesis and the settings to a home that has only keys.
+
+    Raises:
+        LocalError: The settings are invalid, or the keys already belong to a network.
+    """
+    role = get_role(path)
+    text = _render_checked(config, role, genesis, is_devnet=accounts is not None)
+    if (path / CHAIN_ID_FILE).exists():
+        raise LocalError(f"{path} already belongs to a network; generate new keys in another directory")
     Disk().replace(path / GENESIS_FILE, genesis.to_bytes())
+    if inherited_state is not None:
+        Disk().replace(path / STATE_FILE, inherited_state)
     Disk().replace(path / CHAIN_ID_FILE, f"0x{genesis.chain_id.hex()}\n".encode())
     if accounts is not None:
         _write_json(path / ACCOUNTS_FILE, [{"name": account.name, "seed": account.seed.hex()} for account in accounts])
-    if keys.is_validator:
+    if role == "validator":
         # Creating the vote log now lets the node distinguish a lost log from a first start (D1).
         initialize_store(path, genesis.header.digest, Disk())
     Disk().replace(path / CONFIG_FILE, text)  # Written last, because its presence marks the home as complete.
+
+
+def _render_checked(config: NodeConfig, role: Role, genesis: Genesis, *, is_devnet: bool) -> bytes:
+    text = render_config(config, role).encode(errors="surrogateescape")
+    _parse_config(text, role, genesis, is_devnet=is_devnet)
+    return text
+
+
+def read_state_file(directory: Path, genesis: Genesis) -> bytes | None:
+    """Return the inherited state in a directory, or None if the genesis has none.
+
+    Raises:
+        HomeError: The file is missing or is not the one that the genesis names.
+    """
+    if genesis.predecessor is None:
+        return None
+    path = directory / STATE_FILE
+    data = path.read_bytes() if path.is_file() and path.stat().st_size <= MAX_EXPORT_BYTES else None
+    if data is None or compute_state_hash(data) != genesis.predecessor.state_hash:
+        problem = "the state that this genesis inherits is missing or altered; copy it from another node's home"
+        raise HomeError(path, problem, "no_inherited_state")
+    return data
 
 
 def write_config(home: Path, config: NodeConfig) -> None:
@@ -238,6 +291,8 @@ def _read_config_file(home: Path) -> bytes:
         problem = f"node.json belongs to an older, incompatible version; create a home with {CONFIG_FILE} elsewhere"
         raise HomeError(home, f"{problem} with `sequencer init` or `sequencer devnet`", "old_home")
     if not (home / CONFIG_FILE).exists():
+        if (home / KEY_DIRECTORY).is_dir() and (home / MEMBER_FILE).exists():
+            raise HomeError(home, "the home has only keys; add the genesis with `sequencer init --genesis`", "no_home")
         inner = min((path.parent for path in home.glob(f"*/{CONFIG_FILE}")), default=None)
         remedy = "create one with `sequencer init`" if inner is None else f"choose a home inside it, such as {inner}"
         raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; {remedy}", "no_home")

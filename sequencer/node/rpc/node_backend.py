@@ -133,6 +133,10 @@ class NodeBackend:
         return min(self._publisher.height, self._replica.engine.height)
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        if self._replica.has_stopped:
+            raise UnavailableError(
+                f"the network has stopped after epoch {self._replica.committee.epoch} for an upgrade"
+            )
         try:
             return await self._driver.submit(items)
         except TooManyRequests:

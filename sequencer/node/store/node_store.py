@@ -18,7 +18,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sequencer.node.store.block_reader import BlockReader
@@ -71,7 +71,7 @@ from sequencer.protocol.host.events import (
     SnapshotLoaded,
 )
 from sequencer.protocol.host.peer_messages import MAX_EPOCH_CHANGES_PER_RESPONSE
-from sequencer.protocol.host.recovery import FinalizedMark, RecoveredState, VoteRecord
+from sequencer.protocol.host.recovery import EMPTY_RECOVERY, FinalizedMark, RecoveredState, VoteRecord
 from sequencer.protocol.light.follower import MAX_RECENT_EPOCHS
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -183,6 +183,17 @@ class NodeStore:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
         with self._write_lock, self._snapshot_lock, self._blocks.lock_index() as index:
             return self._load(index)
+
+    def load_until(self, height: Height) -> RecoveredState:
+        """Return the newest snapshot at or below a height and the stored blocks up to it, without repairing them."""
+        snapshot = self._snapshots.load_newest(height)
+        base = 0 if snapshot is None else snapshot.metadata.header.height
+        return replace(
+            EMPTY_RECOVERY,
+            snapshot=None if snapshot is None else snapshot.state,
+            snapshot_header=None if snapshot is None else snapshot.metadata.header,
+            blocks=self.reader.iterate_blocks(base + 1, height + 1),
+        )
 
     def _load(self, index: BlockIndex) -> RecoveredState:
         snapshot = self._snapshots.load_newest()

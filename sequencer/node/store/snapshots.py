@@ -39,7 +39,7 @@ from sequencer.protocol.chain.snapshot import (
     compute_chunk_digests,
     count_chunks,
 )
-from sequencer.protocol.codec import U64, WireStruct, decode, encode
+from sequencer.protocol.codec import U64, U64_MAX, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import Height
@@ -116,9 +116,9 @@ class SnapshotStore:
             if height not in retained:
                 remove_file(self._get_path(height))
 
-    def load_newest(self) -> StoredSnapshot | None:
-        """Return the newest valid snapshot, or None if the node must start from genesis."""
-        for height in reversed(self.heights):
+    def load_newest(self, max_height: Height = U64_MAX) -> StoredSnapshot | None:
+        """Return the newest valid snapshot up to a height, or None if the node must start from genesis."""
+        for height in reversed([each for each in self.heights if each <= max_height]):
             path = self._get_path(height)
             with wrap_os_errors("read", path):
                 data = try_read(path.read_bytes)

@@ -7,13 +7,13 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, TypeAlias, TypeVar
+from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 
 from msgspec import Meta
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.codec import U32_MAX, U64, WireStruct, check_size, convert, decode, encode
+from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32_MAX, U64, WireStruct, check_size, convert, decode, encode
 from sequencer.protocol.committee import Committee, EncryptionKey, OptionalL1Address, PeerId, Validator, make_committee
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import SCHEME, is_valid_public_key
@@ -32,6 +32,7 @@ from sequencer.protocol.primitives import (
     Address,
     Digest,
     Epoch,
+    Height,
     PublicKey,
     RollupId,
     StateKey,
@@ -213,6 +214,28 @@ class Rollup(WireStruct, frozen=True):
         return self.executor_set.threshold
 
 
+class Supply(NamedTuple):
+    """The amount of an asset on all rollups together."""
+
+    asset: Annotated[str, Meta(max_length=16)]
+    amount: U64
+
+
+class Predecessor(WireStruct, frozen=True):
+    """The block of another network after which a continuation takes over its state (U3)."""
+
+    chain_id: Digest
+    height: Height
+    commitment: Digest
+    state_hash: Digest
+    """The hash of the inherited state, which replaces the fee balances and rollup states of the genesis."""
+    supplies: Annotated[tuple[Supply, ...], Meta(max_length=MAX_ARRAY_LENGTH)]
+    """The supply of each asset apart from deposits, which verifiers of solvency need without that state (S6)."""
+
+    def validate(self) -> None:
+        _check_ascending("supplies", [asset for asset, _ in self.supplies])
+
+
 @dataclass(frozen=True, slots=True)
 class ItemRules:
     """The part of the genesis that the stateless checks of items need."""
@@ -249,6 +272,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
     """The contract on which the network settles, if it has one."""
     allowed_validators: Annotated[tuple[Address, ...], Meta(max_length=MAX_ALLOWED_VALIDATORS)] | None = ()
     """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
+    predecessor: Predecessor | None = None
+    """Set if the network continues another one."""
 
     def validate(self) -> None:
         if self.scheme != SCHEME:
@@ -268,6 +293,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_ascending("rollups", [rollup.id for rollup in self.rollups])
         _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
         _check_ascending("allowed_validators", self.allowed_validators or ())
+        if self.predecessor is not None and (self.fee_balances or any(rollup.state for rollup in self.rollups)):
+            raise DecodeError("predecessor", "must be nil in a genesis that has fee balances or state of its own")
+        if self.predecessor is None and self.l1 is not None and self.l1.first_epoch:
+            raise DecodeError("l1.first_epoch", "must be 0 in a genesis without a predecessor")
         if (total := sum(self.state_quotas.values())) > MAX_STATE_BYTES:
             detail = f"must add up to at most {MAX_STATE_BYTES} with system_state_quota, not {total}; lower a quota"
             raise DecodeError("rollups.state_quota", detail)

@@ -94,7 +94,8 @@ class L1Offence(WireStruct, frozen=True, tag=2, tag_field="type"):
         """Return a rejection unless `key` signed both checkpoints for `epoch` and this network's contract."""
         if rules.l1 is None:
             return Rejection(Reason.WRONG_CHAIN, path, "concerns an L1, but this network has none")
-        prefix = rules.l1.chain_id.to_bytes(32) + rules.l1.contract.rjust(32, b"\0") + self.epoch.to_bytes(32)
+        number = rules.l1.first_epoch + self.epoch
+        prefix = rules.l1.chain_id.to_bytes(32) + rules.l1.contract.rjust(32, b"\0") + number.to_bytes(32)
         if not (self.first.checkpoint.startswith(prefix) and self.second.checkpoint.startswith(prefix)):
             return Rejection(Reason.WRONG_CHAIN, path, "has a checkpoint for another contract or epoch")
         if any(recover_address(keccak(data), signature) != self.key for data, signature in (self.first, self.second)):
@@ -125,12 +126,15 @@ def make_consensus_offence(evidence: Equivocation, key: PublicKey) -> ConsensusO
     return ConsensusOffence(key, evidence.kind.value, evidence.epoch, evidence.number, first, second)
 
 
-def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint) -> L1Offence:
-    """Combine two signed checkpoints, or raise `LocalError` unless they differ and have the same signer and epoch."""
+def make_l1_offence(one: SignedCheckpoint, other: SignedCheckpoint, first_epoch: int = 0) -> L1Offence:
+    """Combine two signed checkpoints, or raise `LocalError` unless they differ and have the same signer and epoch.
+
+    `first_epoch` is that of the network's `L1Config`.
+    """
     first, second = sorted((one, other))
     key, other_key = (recover_address(keccak(data), signature) for data, signature in (first, second))
     if key is None or key != other_key:
         raise LocalError("signature: both checkpoints must be signed by the same L1 key")
     if first.checkpoint == second.checkpoint or first.checkpoint[:96] != second.checkpoint[:96]:
         raise LocalError("checkpoint: the checkpoints must differ, but have the same contract and epoch")
-    return L1Offence(key, int.from_bytes(first.checkpoint[64:96]), first, second)
+    return L1Offence(key, int.from_bytes(first.checkpoint[64:96]) - first_epoch, first, second)

@@ -20,6 +20,8 @@ from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.primitives import Address, Digest, StateValue
 
+FEE_BALANCE_PREFIX = "deposit/"
+SEQUENCE_PREFIX = "sequence/"
 BALANCE_PREFIX = "balance/"
 POOL_PREFIX = "pool/"
 OUTBOX_PREFIX = "outbox/"
@@ -29,12 +31,12 @@ WITHDRAWN_PREFIX = "withdrawn/"
 
 def make_sequence_key(payer: Address, channel: int) -> str:
     """Return the key of a channel's next sequence number."""
-    return f"sequence/{payer.hex()}/{channel}"
+    return f"{SEQUENCE_PREFIX}{payer.hex()}/{channel}"
 
 
 def make_fee_balance_key(payer: Address) -> str:
     """Return the key of the balance from which a payer's fees are taken."""
-    return f"deposit/{payer.hex()}"
+    return FEE_BALANCE_PREFIX + payer.hex()
 
 
 def make_balance_key(asset: str, address: Address) -> str:
@@ -70,4 +72,6 @@ def sum_assets(entries: Iterable[tuple[str, StateValue]]) -> Counter[str]:
 @lru_cache(maxsize=2)  # A genesis can have 120,000 entries per rollup, and every epoch needs the sums.
 def sum_genesis_assets(genesis: Genesis) -> Mapping[str, int]:
     """Return the initial amount of each asset on all rollups together."""
+    if genesis.predecessor is not None:
+        return Counter(dict(genesis.predecessor.supplies))
     return sum_assets(entry for rollup in genesis.rollups for entry in rollup.state)

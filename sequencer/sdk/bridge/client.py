@@ -320,7 +320,7 @@ async def _pay_claims(
     contract: SettlementContract, key: bytes, payee: bytes, source: ClaimSource, is_frozen: bool, payments: list[int]
 ) -> None:
     for attempts_left in reversed(range(MAX_PAYMENT_ATTEMPTS)):
-        epochs = await contract.read("anchoredEpochs()(uint64)")
+        epochs = await contract.count_anchored()
         try:
             for proof in await source(epochs - 1, payee) if epochs else ():
                 is_payable = is_frozen or proof.claim.kind is ClaimKind.WITHDRAWAL
@@ -331,7 +331,7 @@ async def _pay_claims(
             raise
         except L1Error:
             # A new checkpoint invalidates the paths, also of a transaction that is already on its way.
-            if not attempts_left or await contract.read("anchoredEpochs()(uint64)") == epochs:
+            if not attempts_left or await contract.count_anchored() == epochs:
                 raise
 
 

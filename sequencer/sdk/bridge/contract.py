@@ -10,8 +10,10 @@ from sequencer.api.contracts import load_contract
 from sequencer.api.encoding import to_hex
 from sequencer.api.ethereum import Data
 from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.handover import verify_approvals
 from sequencer.protocol.chain.l1 import L1Config, compute_l1_committee_hash, encode_l1_committee
-from sequencer.protocol.committee import Validator
+from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -37,6 +39,7 @@ _EXPLANATIONS = {
     "InvalidItemSize": "a forced item must have 1 to 4,096 bytes",
     "InsufficientValue": "its fee has risen; try again",
     "WrongEpoch": "it expects the checkpoint of another epoch",
+    "WrongCommittee": "it expects another committee; a continuation first needs `sequencer bridge hand-over`",
     "WrongInbox": "the checkpoint covers entries that this chain does not have",
     "NotAWithdrawal": "only withdrawals are payable before a freeze",
     "InvalidProof": "the proof does not belong to its latest checkpoint; fetch a new one",
@@ -133,12 +136,17 @@ class SettlementContract:
 
         return await self.l1.retry(attempt)
 
+    async def count_anchored(self, block: int | None = None) -> int:
+        """Return the number of this network's epochs that are anchored. Those of its predecessors do not count."""
+        return max(0, int(await self.read("anchoredEpochs()(uint64)", block=block)) - self.config.first_epoch)
+
     async def get_status(self) -> ContractStatus:
         """Return the state in the latest block."""
         header = await self.l1.get_head()
         block = header.number
-        names = ("anchoredEpochs", "anchoredHeight", "inboxCount", "consumedCount", "totalPaid", "isFrozen")
-        epochs, height, count, consumed, paid, frozen = [await self.read(f"{n}()(uint64)", block=block) for n in names]
+        names = ("anchoredHeight", "inboxCount", "consumedCount", "totalPaid", "isFrozen")
+        epochs = await self.count_anchored(block)
+        height, count, consumed, paid, frozen = [await self.read(f"{n}()(uint64)", block=block) for n in names]
         _, deposited = await self.read("inboxAt(uint64)(bytes32,uint64)", count, block=block)
         deadline = None if frozen or count == consumed else await self.read("freezableAt()(uint256)", block=block)
         return ContractStatus(
@@ -197,7 +205,7 @@ class SettlementContract:
             raise LocalError(f"the end of epoch {change.epoch} has no L1 certificate")
         commitment, bridge = change.commitment, certificate.bridge
         checkpoint = (
-            *(commitment.epoch, commitment.height, commitment.digest),
+            *(self.config.first_epoch + commitment.epoch, commitment.height, commitment.digest),
             *(bridge.ether_root, bridge.ether_total, bridge.inbox_count, bridge.inbox_hash),
             compute_l1_committee_hash(change.next_validators),
         )
@@ -210,6 +218,22 @@ class SettlementContract:
         return await self._run(
             key, f"checkpoint/{change.epoch}", partial(self.prepare_checkpoint, key, change, validators)
         )
+
+    async def hand_over(
+        self, key: bytes, genesis: Genesis, committee: Committee, approvals: Sequence[bytes]
+    ) -> L1Receipt:
+        """Give the contract to the continuation `genesis`, with the approvals of the last committee (U5).
+
+        Raises:
+            VerificationError: The approvals are not those of a quorum for this continuation.
+        """
+        signatures = verify_approvals(genesis, committee, approvals)
+        arguments = (
+            *(genesis.chain_id, compute_l1_committee_hash(genesis.committee.validators)),
+            *(encode_l1_committee(committee.validators), sum(1 << index for index in signatures)),
+            b"".join(signatures.values()),
+        )
+        return await self._transact(key, encode_call("handOver(bytes32,bytes32,bytes32[],uint256,bytes)", *arguments))
 
     async def withdraw(self, key: bytes, proof: ClaimProof) -> int:
         """Pay a withdrawal of the latest checkpoint to its payee, who need not be the sender (B6). Return the gwei."""

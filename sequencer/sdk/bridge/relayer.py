@@ -164,7 +164,7 @@ class Relayer:
         return PostedCheckpoint(epoch, change.commitment.height, receipt)
 
     async def _get_epoch(self) -> Epoch:
-        return int(await self._contract.read("anchoredEpochs()(uint64)"))
+        return await self._contract.count_anchored()
 
     async def _post(self, change: EpochChange, validators: Sequence[Validator]) -> L1Receipt | None:
         l1, epoch = self._contract.l1, change.epoch

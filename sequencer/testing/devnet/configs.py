@@ -7,7 +7,8 @@ from pathlib import Path
 
 from p2p.addresses import HostPort
 from sequencer.node.home.config import ExecutionConfig, NodeConfig, P2pConfig
-from sequencer.node.home.home import VALIDATOR_HOSTS, compute_peer_ids, get_validator_hosts, write_home
+from sequencer.node.home.home import VALIDATOR_HOSTS, get_validator_hosts, write_home
+from sequencer.node.home.member import ExecutorMember
 from sequencer.testing.devnet.network import NetworkSpec
 from sequencer.testing.devnet.ports import find_free_addresses
 
@@ -20,16 +21,21 @@ def make_configs(network: NetworkSpec, addresses: Mapping[str, HostPort] | None 
     if addresses is None:
         names = [validator.name for validator in network.genesis.validators]
         addresses = dict(zip(names, find_free_addresses(len(names), len(VALIDATOR_HOSTS)), strict=True))
-    allowed = tuple(compute_peer_ids(executor.keys)["open"] for executor in network.executors)
+    return make_member_configs(addresses, [executor.member for executor in network.executors])
+
+
+def make_member_configs(addresses: Mapping[str, HostPort], executors: Sequence[ExecutorMember]) -> list[NodeConfig]:
+    """Do the work of `make_configs`, which needs no private keys."""
+    allowed = tuple(executor.hosts[0] for executor in executors)
     configs = []
     for name, address in addresses.items():
         peers = {peer: other for peer, other in addresses.items() if peer != name}
         p2p = P2pConfig(choose_listen_address(address), address, allowed_peer_ids=allowed, peers=peers)
         configs.append(NodeConfig(name, p2p))
     public = get_public_addresses(configs)
-    for executor in network.executors:
-        p2p = P2pConfig(executor.config.listen, peers=public)
-        configs.append(NodeConfig(executor.config.name, p2p, executor=ExecutionConfig(executor.config.rollup)))
+    for executor in executors:
+        p2p = P2pConfig(HostPort.parse(executor.address), peers=public)
+        configs.append(NodeConfig(executor.name, p2p, executor=ExecutionConfig(executor.rollup)))
     return configs
 
 
@@ -59,4 +65,5 @@ def write_homes(
     accounts = network.accounts if is_devnet else None
     all_keys = (*network.keys, *(executor.keys for executor in network.executors))
     for keys, config in zip(all_keys, configs or make_configs(network), strict=True):
-        write_home(directory / config.name, config, keys, network.genesis, accounts, passphrase=passphrase)
+        path, state = directory / config.name, network.inherited_state
+        write_home(path, config, keys, network.genesis, accounts, passphrase=passphrase, inherited_state=state)

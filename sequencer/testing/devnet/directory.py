@@ -27,7 +27,7 @@ from sequencer.api.keys import write_key
 from sequencer.api.l1_urls import redact_urls
 from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
-from sequencer.node.home.home import Home, get_p2p_addresses, read_home, write_config, write_home
+from sequencer.node.home.home import STATE_FILE, Home, get_p2p_addresses, read_home, write_config, write_home
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
@@ -113,12 +113,19 @@ def write_network(
     """Write the homes, genesis and account keys. Raise `DevnetError` unless the directory is new or empty."""
     prepare_directory(directory)
     write_homes(network, directory, configs, is_devnet, passphrase)
-    peers = get_public_addresses(configs)
-    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
-    (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
+    write_public_files(directory, network, configs)
     (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
     for account in (*network.accounts, *network.stake_accounts):
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
+
+
+def write_public_files(directory: Path, network: NetworkSpec, configs: Sequence[NodeConfig]) -> None:
+    """Write what a new node needs: the genesis, the state that it inherits, and the validators' addresses."""
+    peers = get_public_addresses(configs)
+    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
+    (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())
+    if network.inherited_state is not None:
+        (directory / STATE_FILE).write_bytes(network.inherited_state)
 
 
 def check_genesis_options(

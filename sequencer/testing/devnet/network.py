@@ -14,14 +14,14 @@ from itertools import count
 from typing import Any
 
 from sequencer.api.results import DevAccount
-from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
+from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
+from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.genesis import (
     ANVIL_VM,
     DEVELOPMENT_TIME_MS,
     EVM_VM,
     Genesis,
-    GenesisValidator,
     Rollup,
     RollupKind,
 )
@@ -39,7 +39,9 @@ from sequencer.testing.devnet.genesis.allocations import allocate
 from sequencer.testing.devnet.genesis.executors import (
     ExecutorConfig,
     ExecutorSpec,
+    check_executor_rollups,
     generate_executors,
+    list_genesis_executors,
     make_default_executors,
 )
 from sequencer.testing.devnet.genesis.overrides import override_parameters, read_state_files
@@ -94,6 +96,8 @@ class NetworkSpec:
     """Executors of all external rollups, sorted by name."""
     stake_accounts: tuple[DevAccount, ...] = ()
     """The account that owns each validator's stake, in genesis order."""
+    inherited_state: bytes | None = None
+    """The initial state of a continuation."""
 
 
 def generate_network(
@@ -119,8 +123,25 @@ def generate_network(
             entry for rollup in parse_rollups(config.rollups) for entry in make_default_executors(rollup)
         ]
     executors = generate_executors(executor_configs, lambda label: derive_secret(root, label))
+    members: list[Member] = [
+        describe_validator(name, None, each, owner.address)
+        for name, each, owner in zip(names, keys, owners, strict=True)
+    ]
+    genesis = make_genesis(config, [*members, *(each.member for each in executors)], root, accounts, funded)
+    return NetworkSpec(genesis, keys, accounts, executors, owners)
+
+
+def make_genesis(
+    config: DevnetConfig,
+    members: Sequence[Member],
+    root: bytes,
+    accounts: Sequence[DevAccount] = (),
+    funded: Sequence[Address] = (),
+) -> Genesis:
+    """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
+    validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
-    gateways = [make_gateway_signer(each.keys).public_key for each in executors if each.config.rollup in clients]
+    gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in clients]
     parameters = _scale_timing(config.validators)
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
@@ -133,9 +154,9 @@ def generate_network(
         name=config.name,
         time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
         scheme=SCHEME,
-        validators=tuple(map(_make_validator, names, keys, owners)),
-        rollups=_make_rollups(config, root, parameters, accounts, funded, executors),
-        fee_balances=make_fee_balances((*accounts, *owners), [*funded, *gateways]),
+        validators=tuple(each.to_genesis() for each in validators),
+        rollups=_make_rollups(config, root, parameters, accounts, funded, members),
+        fee_balances=make_fee_balances(accounts, [*funded, *gateways], [each.account for each in validators]),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
     )
@@ -143,7 +164,7 @@ def generate_network(
         genesis = allocate(genesis, config.allocations)
     genesis.verify()
     verify_genesis_assets(genesis)
-    return NetworkSpec(genesis, keys, accounts, executors, owners)
+    return genesis
 
 
 def derive_secret(root: bytes, label: str) -> bytes:
@@ -164,21 +185,6 @@ def make_validator_keys(root: bytes, name: str) -> NodeKeys:
     return NodeKeys((key_set,), votes, data, public)
 
 
-def _make_validator(name: str, keys: NodeKeys, account: DevAccount) -> GenesisValidator:
-    (key_set,), hosts = keys.key_sets, compute_peer_ids(keys)
-    return GenesisValidator(
-        name,
-        key_set.public_key,
-        1,
-        hosts["votes"],
-        hosts["data"],
-        hosts["open"],
-        account.address,
-        key_set.l1_address,
-        key_set.encryption_key,
-    )
-
-
 def _draw_chain_ids(root: bytes) -> Iterator[int]:
     """Yield chain ids that no other network has, so that Ethereum transactions cannot be replayed between them."""
     for index in count():
@@ -191,27 +197,26 @@ def _make_rollups(
     parameters: Parameters,
     accounts: Sequence[DevAccount],
     funded: Sequence[Address],
-    executors: Sequence[ExecutorSpec],
+    members: Sequence[Member],
 ) -> tuple[Rollup, ...]:
     configs = parse_rollups(network.rollups, None if network.has_public_keys else _draw_chain_ids(root))
     quotas = divide_state_quota(configs, parameters.system_state_quota)
     overrides = read_state_files(network.state_files, [config.name for config in configs])
-    if unknown := {executor.config.rollup for executor in executors} - {config.name for config in configs}:
-        raise LocalError(f"--executors: unknown rollup {min(unknown)!r}; add it to --rollups")
+    check_executor_rollups(members, [config.name for config in configs])
     rollups = []
     for number, (config, quota) in enumerate(zip(configs, quotas, strict=True), 1):
-        members = tuple(executor.genesis_entry for executor in executors if executor.config.rollup == config.name)
-        if len(members) != config.executors:
+        executors = list_genesis_executors(members, config.name)
+        if len(executors) != config.executors:
             raise LocalError(
-                f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(members)}"
+                f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(executors)}"
             )
-        kind = RollupKind.EXTERNAL if members else RollupKind.EMBEDDED
+        kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM)
         entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether)) | overrides[config.name]
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
         rollups.append(
-            Rollup(number, config.name, config.vm, kind, state, members, config.chain_id, plugin, b"", quota)
+            Rollup(number, config.name, config.vm, kind, state, executors, config.chain_id, plugin, b"", quota)
         )
     return tuple(rollups)
 

@@ -42,7 +42,10 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
 
 
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
-    """Return a rollup's initial state with block 0, whose extra data makes its hash unique to the rollup."""
+    """Return a rollup's initial state with an empty block.
+
+    That is block 0, whose extra data makes its hash unique to the rollup, or the child of an inherited head (U4).
+    """
     forced_gas = 0 if genesis.l1 is None else MAX_SEGMENT_FORCED_ITEMS * MAX_FORCED_GAS
     header = Header(
         state_root=state.root,
@@ -50,6 +53,10 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
     )
+    if genesis.predecessor is not None:
+        parent = layout.read_head(state)
+        timestamp = max(header.timestamp, parent.timestamp)
+        header = header._replace(parent_hash=parent.hash, number=parent.number + 1, timestamp=timestamp, extra_data=b"")
     return state.update(dict(layout.list_head_entries(header)))
 
 

@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from sequencer_spec.claims import ETHER, compute_sum_root
-from sequencer_spec.encoding import U64_MAX, encode
+from sequencer_spec.encoding import U64_MAX, encode, require
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.claims import Assignment, assign_claims
 from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_encrypted
@@ -94,6 +94,7 @@ class Interpreter:
 
     def __init__(self, genesis: Genesis) -> None:
         """Start at height 0, or raise `InvalidError` if the genesis state is invalid (A19, A27)."""
+        require(genesis.predecessor is None, "the interpreter does not model inherited state (U4)")
         self.genesis = genesis
         self.parameters = genesis.parameters
         self.grace = genesis.min_decide_within

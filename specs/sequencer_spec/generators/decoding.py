@@ -18,7 +18,7 @@ from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceI
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis, Plugin, RollupKind
+from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind
 from sequencer_spec.types.inbox import SegmentVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
@@ -182,7 +182,16 @@ def _list_genesis_cases() -> list[Case]:
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
     oversized = (replace(GENESIS.rollups[0], state_quota=448 << 20), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
+    predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("gold", 5), ("silver", 6)))
+    continued = replace(
+        with_l1(*addresses),
+        rollups=tuple(replace(each, state=()) for each in GENESIS.rollups),
+        fee_balances=(),
+        l1=L1Config(1, b"\xcc" * 20, 7),
+        predecessor=predecessor,
+    )
     valid = [
+        ("A continuation", "19 20 21", continued),
         ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
         ("A genesis with initial state", "2", rollup(1, state=(("B", 1), ("a", b"blue")))),
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
@@ -224,6 +233,10 @@ def _list_genesis_cases() -> list[Case]:
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),
+        ("A continuation with fee balances", "19", replace(continued, fee_balances=((fill(1), 5),))),
+        ("A continuation with initial state", "19", replace(rollup(1, state=(("a", 1),)), predecessor=predecessor)),
+        ("A repeated supply", "20", replace(continued, predecessor=replace(predecessor, supplies=(("a", 1),) * 2))),
+        ("Earlier epochs without a predecessor", "21", replace(continued, predecessor=None)),
         ("A lane advance of 17", "14", parameters(max_lane_advance=17)),
         ("A pace above twice the base timeout", "14", parameters(pace_ms=601)),
         ("A batch limit above a lane's share of memory", "15", crowded),

@@ -17,7 +17,7 @@ from sequencer_spec.types.block import FLAG_CLOSING, BlockHeader, Tip, make_base
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.committee import Committee, Validator, make_committee
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import Genesis, Predecessor
 from sequencer_spec.types.l1 import BridgeState, L1Config, compute_l1_checkpoint_digest, sign_l1_digest
 
 BRIDGE = BridgeState(fill(0xE1), 5_000, 3, fill(0xE2))
@@ -43,6 +43,10 @@ class Network:
         self.genesis: Genesis = replace(
             samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
         )
+        if l1 is not None and l1.first_epoch:
+            predecessor = Predecessor(fill(1), 9, fill(2), fill(3), ())
+            rollups = tuple(replace(each, state=()) for each in self.genesis.rollups)
+            self.genesis = replace(self.genesis, rollups=rollups, fee_balances=(), predecessor=predecessor)
         first = self.genesis.committee.validators
         later = (_make_validator(4, 3), _make_validator(5), first[2], _make_validator(6), _make_validator(7))
         self.committees = [
@@ -70,9 +74,13 @@ class Network:
         signatures = tuple(sign(get_seed(keys.validators[each].name), message) for each in signers)
         return CommitmentCertificate(epoch, *subject, encode_signers(signers), signatures)
 
-    def sign_for_l1(self, change: EpochChange, signers: Sequence[int] = (0, 1, 3), l1: L1Config = L1) -> EpochChange:
+    def sign_for_l1(
+        self, change: EpochChange, signers: Sequence[int] = (0, 1, 3), l1: L1Config | None = None
+    ) -> EpochChange:
         """Return the change with a new L1 certificate."""
-        digest = compute_l1_checkpoint_digest(l1, change.commitment, BRIDGE, change.next_validators)
+        digest = compute_l1_checkpoint_digest(
+            l1 or self.genesis.l1 or L1, change.commitment, BRIDGE, change.next_validators
+        )
         validators = self.committees[change.commitment.epoch].validators
         signatures = tuple(sign_l1_digest(_get_l1_key(validators[each].name), digest) for each in signers)
         return replace(change, l1_certificate=L1Certificate(BRIDGE, encode_signers(signers), signatures))
@@ -146,11 +154,23 @@ def _list_l1_changes() -> list[Case]:
     def l1(**changes: Any) -> Json:
         return n.give(replace(first, l1_certificate=replace(original, **changes)))
 
+    continuation = Network(replace(L1, first_epoch=5))
+    inherited = continuation.end(0)
     valid = [
+        (
+            "A checkpoint of a continuation, whose number includes its first epoch",
+            "9 U5.1",
+            continuation.give(inherited),
+        ),
         ("A sequence of changes with L1 certificates", "8 9", n.give(first, n.end(1), n.end(2, (0, 2, 4)))),
         ("An L1 certificate of another quorum than the commitment's", "9", n.give(n.sign_for_l1(first, (1, 2, 3)))),
     ]
     invalid = [
+        (
+            "A checkpoint that omits the first epoch",
+            "9 U5.1",
+            continuation.give(continuation.sign_for_l1(inherited, l1=L1)),
+        ),
         ("A change without its L1 certificate", "8", n.give(replace(first, l1_certificate=None))),
         ("An L1 certificate with two of four signatures", "9", n.give(n.sign_for_l1(first, (0, 1)))),
         ("An L1 certificate with fewer signatures than signers", "9", l1(signatures=original.signatures[:2])),

@@ -112,6 +112,20 @@ class Rollup:
 
 
 @dataclass(frozen=True)
+class Predecessor:
+    """The block of another network whose state a continuation inherits (U3)."""
+
+    chain_id: Digest
+    height: U64
+    commitment: Digest
+    state_hash: Digest
+    supplies: Annotated[tuple[tuple[Annotated[str, Range(0, 16)], U64], ...], Range(0, 65_536)]
+
+    def validate(self) -> None:
+        require(is_ascending(asset for asset, _ in self.supplies), "supplies must be strictly ascending")
+
+
+@dataclass(frozen=True)
 class Genesis:
     """A network's configuration and its state at height 0."""
 
@@ -124,6 +138,7 @@ class Genesis:
     parameters: Parameters
     l1: L1Config | None = None
     allowed_validators: Annotated[tuple[Address, ...], Range(0, 1_024)] | None = ()
+    predecessor: Predecessor | None = None
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]
@@ -142,7 +157,10 @@ class Genesis:
         require(sum(self.state_quotas.values()) <= MAX_STATE_BYTES, "the state quotas must fit in a snapshot (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
+        has_state = bool(self.fee_balances) or any(rollup.state for rollup in self.rollups)
+        require(self.predecessor is None or not has_state, "a continuation has only inherited state")
         if self.l1 is not None:
+            require(self.predecessor is not None or not self.l1.first_epoch, "only predecessors have earlier epochs")
             addresses = [validator.l1_address for validator in self.validators]
             require(all(len(address) == 20 for address in addresses), "every validator needs an L1 address")
             require(_are_distinct(addresses), "L1 addresses must be distinct")

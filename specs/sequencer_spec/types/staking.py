@@ -103,7 +103,7 @@ class L1Offence:
 
     def is_for(self, l1: L1Config | None) -> bool:
         """Return whether both checkpoints begin with the words for this contract and `epoch`."""
-        words = None if l1 is None else [l1.chain_id, int.from_bytes(l1.contract), self.epoch]
+        words = None if l1 is None else [l1.chain_id, int.from_bytes(l1.contract), l1.first_epoch + self.epoch]
         checkpoints = (self.first[0], self.second[0])
         return all([int.from_bytes(each[at : at + 32]) for at in (0, 32, 64)] == words for each in checkpoints)
 

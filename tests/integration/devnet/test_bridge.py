@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from collections.abc import Iterator
 from contextlib import aclosing
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
 
 from examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
-from sequencer.cli.main import main
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.sdk.bridge.client import Bridge
@@ -22,6 +19,7 @@ from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from tests.support.cli import JsonCli
 from tests.support.repository import ROOT
 from tests.support.tools import TOOL_PATH, needs_foundry
 
@@ -38,21 +36,9 @@ def story(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Story]:
             yield Story(devnet, print)
 
 
-class Cli:
-    """Runs commands in this process, against the latest devnet."""
-
-    def __init__(self, capture: pytest.CaptureFixture[str]) -> None:
-        self._capture = capture
-
-    def __call__(self, *arguments: object, code: int = 0) -> Any:
-        returned, output = main([*map(str, arguments), "--json"]), self._capture.readouterr()
-        assert returned == code, output
-        return json.loads(output.out.splitlines()[-1])
-
-
 @pytest.fixture
-def cli(story: Story, capsys: pytest.CaptureFixture[str]) -> Cli:
-    return Cli(capsys)
+def cli(story: Story, capsys: pytest.CaptureFixture[str]) -> JsonCli:
+    return JsonCli(capsys)
 
 
 def test_example_deposits_trades_forces_and_withdraws(story: Story) -> None:
@@ -96,7 +82,7 @@ async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_d
                     break
 
 
-def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:
+def test_commands_deposit_force_and_withdraw(cli: JsonCli) -> None:
     assert cli("bridge", "deposit", "alpha", "2ether", "--to", "alice")["status"] == "committed"
     assert cli("bridge", "force", ROOT / "docs/examples/bundles/swap.json")["status"] == "committed"
     assert cli("bridge", "withdraw", "alpha", "0.5ether", "--from", "alice", "--no-collect")["status"] == "pending"
@@ -106,7 +92,7 @@ def test_commands_deposit_force_and_withdraw(cli: Cli) -> None:
     assert cli("bridge", "freeze", code=2)["error"] == "FreezeTooEarly"
 
 
-def test_deposit_and_withdrawal_pass_through_a_faulty_provider(story: Story, cli: Cli) -> None:
+def test_deposit_and_withdrawal_pass_through_a_faulty_provider(story: Story, cli: JsonCli) -> None:
     devnet, l1 = story.devnet, ("--l1", story.devnet.ready["l1"]["provider"])
     try:
         devnet.l1_errors(0.05)
@@ -122,7 +108,7 @@ def test_deposit_and_withdrawal_pass_through_a_faulty_provider(story: Story, cli
 
 @pytest.mark.parametrize("source", [("alpha", "3gwei", "--from", "alice"), ("evm-a", "3gwei")])
 def test_repeating_an_interrupted_withdrawal_withdraws_once(
-    cli: Cli, monkeypatch: pytest.MonkeyPatch, source: tuple[str, ...]
+    cli: JsonCli, monkeypatch: pytest.MonkeyPatch, source: tuple[str, ...]
 ) -> None:
     async def fail(*_: object) -> None:
         raise UnreachableError("down")
@@ -134,7 +120,7 @@ def test_repeating_an_interrupted_withdrawal_withdraws_once(
     assert (result["ether"], result["transactions"][0]) == ("0.000000003", sent)
 
 
-def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, cli: Cli, tmp_path: Path) -> None:
+def test_B10_users_exit_from_a_full_node_a_home_and_a_proof_file(story: Story, cli: JsonCli, tmp_path: Path) -> None:
     trio.run(story.exit_dead_network)
     assert (story.checks["not_early"], story.checks["exited"]) == (True, True)
 

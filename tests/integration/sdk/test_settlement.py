@@ -19,7 +19,12 @@ from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.node import NodeHooks, run_node
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
-from sequencer.protocol.chain.l1 import BridgeState, compute_l1_committee_hash, encode_l1_checkpoint
+from sequencer.protocol.chain.l1 import (
+    BridgeState,
+    compute_l1_committee_hash,
+    encode_l1_checkpoint,
+    encode_l1_committee,
+)
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import SequencerError, VerificationError
@@ -40,6 +45,7 @@ from sequencer.protocol.light import LightClient
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.results.claims import Claim, ClaimKind, ClaimProof, Sibling, join_nodes
 from sequencer.protocol.signing import encode_signers
+from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import PartialCollectionError, PaymentJournal, UnconfirmedError, collect_claims, transactions
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
@@ -483,3 +489,40 @@ async def test_validator_reports_that_its_fee_cap_holds_up_checkpoints_and_relay
         await network.set_base_fee(1)
         while not (await contract.get_status()).anchored_epochs:
             pass
+
+
+async def test_U5_contract_is_handed_over_only_by_a_quorum_of_the_committee_that_it_expects(network: Network) -> None:
+    contract, heirs = network.contract, compute_l1_committee_hash(make_validators(9))
+    config = contract.config
+    await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(0))
+    deadline = (await contract.get_status()).freezable_at
+
+    async def hand_over(
+        epoch: int = 1, signers: tuple[int, ...] = (1, 2, 3), number: int = 1, to: bytes = heirs
+    ) -> str:
+        words = (config.chain_id.to_bytes(32), config.contract.rjust(32, b"\0"), number.to_bytes(32), ZERO_DIGEST, to)
+        signatures = b"".join(sign_digest(make_keys(epoch)[index], keccak(b"".join(words))) for index in signers)
+        arguments = (ZERO_DIGEST, to, encode_l1_committee(make_validators(epoch)), sum(1 << each for each in signers))
+        try:
+            data = encode_call("handOver(bytes32,bytes32,bytes32[],uint256,bytes)", *arguments, signatures)
+            await contract._transact(KEY, data)
+        except L1Error as error:
+            return error.reason
+        return "accepted"
+
+    assert await hand_over(signers=(0, 1, 2)) == "NoQuorum"
+    assert await hand_over(epoch=0) == "WrongCommittee"
+    assert await hand_over(number=0) == "InvalidSignature"
+    assert await hand_over(to=compute_l1_committee_hash(make_validators(1))) == "WrongCommittee"
+    assert await hand_over() == "accepted"
+    assert await hand_over() == "WrongCommittee"
+    status = await SettlementContract(contract.l1, replace(config, first_epoch=1)).get_status()
+    assert (status.anchored_epochs, status.anchored_height, status.freezable_at) == (0, 0, deadline)
+    with pytest.raises(L1Error) as refusal:
+        await contract.post_checkpoint(KEY, network.end_epoch(), make_validators(1))
+    assert refusal.value.reason == "WrongCommittee"
+
+    await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS)
+    await network.call("evm_mine")
+    await contract.freeze(KEY)
+    assert await hand_over(epoch=9, to=compute_l1_committee_hash(make_validators(8))) == "Frozen"

@@ -7,7 +7,8 @@ from itertools import count
 
 import pytest
 
-from sequencer.execution.engine.engine import ExecutionEngine, make_genesis_states
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester

@@ -56,6 +56,14 @@ const rollup = c.struct({
   stateQuota: c.uint(MAX_STATE_BYTES),
 });
 
+const predecessor = c.struct({
+  chainId: c.bytes(32),
+  height: c.u64,
+  commitment: c.bytes(32),
+  stateHash: c.bytes(32),
+  supplies: c.ascending(c.list(c.struct({ asset: c.text(16), amount: c.u64 }), 65_536), ({ asset }) => asset),
+});
+
 const genesis = c.struct({
   name: c.text(64),
   timeMs: c.u64,
@@ -67,8 +75,9 @@ const genesis = c.struct({
     ({ account }) => account,
   ),
   parameters,
-  l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20) })),
+  l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20), firstEpoch: c.u32 })),
   allowedValidators: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
+  predecessor: c.nullable(predecessor),
 });
 
 export type Rollup = c.Decoded<typeof rollup>;
@@ -128,6 +137,14 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     fields.l1 === null || (isDistinct(l1Addresses) && l1Addresses.every((address) => size(address) === 20)),
     "genesis.validators",
     "given distinct L1 addresses of 20 bytes",
+  );
+
+  c.check(
+    fields.predecessor === null
+      ? !fields.l1?.firstEpoch
+      : fields.feeBalances.length === 0 && rollups.every(({ state }) => state.length === 0),
+    "genesis.predecessor",
+    "set if earlier epochs are anchored, and unset if the genesis has state of its own",
   );
 
   const members = validators.map((each, id) => ({ ...each, id, account: each.account ?? each.publicKey, address: "" }));

@@ -96,6 +96,8 @@ contract Settlement {
     event InboxEntry(uint64 indexed index, bytes entry, bytes32 inboxHash);
     /// @notice A checkpoint was accepted. `commitment` can serve as a light client's trusted starting point.
     event CheckpointAccepted(uint64 indexed epoch, uint64 height, bytes32 commitment);
+    /// @notice The checkpoints from `epoch` on belong to the network whose genesis has this hash.
+    event HandedOver(uint64 indexed epoch, bytes32 network);
     /// @notice A withdrawal or an exit paid `amount` gwei.
     event ClaimPaid(bytes32 indexed id, address indexed payee, uint128 amount);
     /// @notice The deposit at an inbox index was returned to its sender.
@@ -190,6 +192,28 @@ contract Settlement {
         emit CheckpointAccepted(checkpoint.epoch, checkpoint.height, checkpoint.commitment);
         // No checkpoint covers its own entry, so a network that stops can always be frozen.
         _append(abi.encodePacked(CHECKPOINT_ENTRY, checkpoint.epoch, checkpoint.height), 0);
+    }
+
+    /// @notice Give the contract to a continuation, a new network that inherits the state of the current one (U5).
+    /// @dev The committee of the next checkpoint must approve, so this trusts nobody new. The freeze deadline stays.
+    /// @param network The hash of the continuation's genesis.
+    /// @param nextCommitteeHash The hash of its first committee, which signs the next checkpoint.
+    function handOver(
+        bytes32 network,
+        bytes32 nextCommitteeHash,
+        bytes32[] calldata committee,
+        uint256 signers,
+        bytes calldata signatures
+    ) external whileLive {
+        require(keccak256(abi.encodePacked(committee)) == committeeHash, WrongCommittee());
+        // The same committee could still post a checkpoint that the predecessor has signed.
+        require(nextCommitteeHash != committeeHash, WrongCommittee());
+        bytes32 digest = keccak256(abi.encode(block.chainid, address(this), anchoredEpochs, network, nextCommitteeHash));
+        _verifyQuorum(digest, committee, signers, signatures);
+
+        committeeHash = nextCommitteeHash;
+        anchoredHeight = 0;
+        emit HandedOver(anchoredEpochs, network);
     }
 
     /// @notice Pay a withdrawal leaf of the latest checkpoint to its payee, less what it was paid before (B6).

@@ -94,7 +94,8 @@ class Chain:
         return EvmBlock(self.rollup.id, header.to_bytes(), ())
 
     def _get_retained_state(self, number: int) -> StateTree | None:
-        return self._genesis_state if number == 0 else self.backend.get_state(self.rollup.id, number)
+        is_in_genesis = number == 0 and self.genesis.predecessor is None
+        return self._genesis_state if is_in_genesis else self.backend.get_state(self.rollup.id, number)
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""

@@ -55,10 +55,10 @@ def make_stake_accounts(validators: Sequence[str], derive_seed: Callable[[str], 
 
 
 def make_fee_balances(
-    accounts: Sequence[DevAccount], unnamed: Sequence[Address] = ()
+    accounts: Sequence[DevAccount], unnamed: Sequence[Address] = (), stakers: Sequence[Address] = ()
 ) -> tuple[tuple[Address, int], ...]:
     """Return (address, fee balance) pairs, sorted as the genesis requires."""
-    balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE)
+    balances = dict.fromkeys(unnamed, LOAD_FEE_BALANCE) | dict.fromkeys(stakers, USER_FEE_BALANCE)
     for account in accounts:
         balances[account.address] = _choose_balance(account, USER_FEE_BALANCE, LOAD_FEE_BALANCE)
     return tuple(sorted(balances.items()))
@@ -89,7 +89,7 @@ def make_rollup_state(
 def _choose_balance(account: DevAccount, for_users: int, for_load: int) -> int:
     if account.name == FAUCET_ACCOUNT:
         return FAUCET_BALANCE
-    return for_users if account.name in USER_ACCOUNTS or account.name.endswith(STAKE_SUFFIX) else for_load
+    return for_users if account.name in USER_ACCOUNTS else for_load
 
 
 def _make_balances(accounts: Sequence[DevAccount]) -> Mapping[str, int]:

@@ -6,14 +6,14 @@ each executor's public key under its rollup.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from p2p.addresses import HostPort
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
+from sequencer.node.home.member import ExecutorMember, Member, describe_executor
 from sequencer.protocol.chain.genesis import NAME_PATTERN, Genesis, GenesisExecutor
-from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.devnet.genesis.rollups import RollupConfig
 
@@ -35,9 +35,9 @@ class ExecutorSpec:
     keys: NodeKeys
 
     @property
-    def genesis_entry(self) -> GenesisExecutor:
-        assert self.keys.executor is not None
-        return GenesisExecutor(self.config.name, Ed25519Signer(self.keys.executor).public_key)
+    def member(self) -> ExecutorMember:
+        """Its public description."""
+        return describe_executor(self.config.name, self.config.listen, self.keys, self.config.rollup)
 
 
 def make_default_executors(rollup: RollupConfig) -> tuple[ExecutorConfig, ...]:
@@ -63,3 +63,16 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
 def get_executor_rollups(genesis: Genesis) -> dict[str, str]:
     """Map each executor's name to the name of its rollup."""
     return {executor.name: rollup.name for rollup in genesis.rollups for executor in rollup.executors}
+
+
+def list_genesis_executors(members: Sequence[Member], rollup: str) -> tuple[GenesisExecutor, ...]:
+    """Return the entries of one rollup's executors in the order of the genesis."""
+    own = (each for each in members if isinstance(each, ExecutorMember) and each.rollup == rollup)
+    return tuple(each.to_genesis() for each in sorted(own, key=lambda each: each.name))
+
+
+def check_executor_rollups(members: Sequence[Member], rollups: Collection[str]) -> None:
+    """Raise `LocalError` if an executor names none of these rollups."""
+    for each in members:
+        if isinstance(each, ExecutorMember) and each.rollup not in rollups:
+            raise LocalError(f"--executors: unknown rollup {each.rollup!r} for {each.name}; add it to --rollups")

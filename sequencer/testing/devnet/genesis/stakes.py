@@ -22,7 +22,12 @@ UNITS_PER_VALIDATOR = 100
 
 
 def set_stakes(
-    genesis: Genesis, allowed: Collection[Address] | None, stake: int | None = None, *, keeps_unit: bool = False
+    genesis: Genesis,
+    allowed: Collection[Address] | None,
+    stake: int | None = None,
+    *,
+    keeps_unit: bool = False,
+    liquid: int | None = None,
 ) -> Genesis:
     """Return the genesis with equal stakes for its validators. Call this after all fee balances are final.
 
@@ -31,11 +36,13 @@ def set_stakes(
         allowed: The other stake accounts that may validate, or None if every account may.
         stake: The fee units that each validator has bonded, or None for the default.
         keeps_unit: Whether to keep the parameter `stake_unit`, instead of deriving it from the stake.
+        liquid: The total of the fee balances, if they are inherited instead of listed in the genesis.
 
     Raises:
         LocalError: The stake is out of range, or staking is open and the fee balances could buy a third of the power.
     """
-    count, liquid = len(genesis.validators), sum(amount for _, amount in genesis.fee_balances)
+    count = len(genesis.validators)
+    liquid = sum(amount for _, amount in genesis.fee_balances) if liquid is None else liquid
     largest = (U64_MAX - liquid) // count
     if stake is None:
         stake = UNITS_PER_VALIDATOR

@@ -131,7 +131,7 @@ def test_genesis_lists_the_executors_of_an_external_rollup() -> None:
     assert (alpha.kind, alpha.executors) == (RollupKind.EMBEDDED, ())
     assert (gamma.kind, gamma.executor_threshold) == (RollupKind.EXTERNAL, 2)
     assert [executor.name for executor in gamma.executors] == ["gamma-0", "gamma-1", "gamma-2"]
-    assert gamma.executors == tuple(executor.genesis_entry for executor in spec.executors)
+    assert gamma.executors == tuple(executor.member.to_genesis() for executor in spec.executors)
 
 
 def test_rollup_name_too_long_for_executor_names_is_rejected() -> None:

@@ -1,0 +1,129 @@
+"""The public descriptions of validators and executors, from which anyone can assemble a genesis.
+
+Such a node is a *member*. Its operator generates the keys and hands out only the description, as a JSON file.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Annotated, TypeAlias
+
+from msgspec import Meta
+
+from p2p.addresses import HostPort, is_peer_id
+from sequencer.api.encoding import Hex, Hex32, StrictStruct, from_json, parse_json, to_json
+from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys, compute_peer_ids, make_gateway_signer
+from sequencer.protocol.chain.genesis import NAME_PATTERN, GenesisExecutor, GenesisValidator
+from sequencer.protocol.crypto.pvss import is_valid_point
+from sequencer.protocol.crypto.signatures import Ed25519Signer, is_valid_public_key
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.primitives import Address
+
+MAX_FILE_BYTES = 1 << 20
+
+_Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
+
+
+class ValidatorMember(StrictStruct, frozen=True, tag="validator", tag_field="role"):
+    """A genesis validator."""
+
+    name: _Name
+    address: str
+    """The HOST:PORT of its first host, or empty if that is not known yet."""
+    account: Hex32
+    """The account that owns its stake."""
+    public_key: Hex32
+    l1_address: Hex
+    encryption_key: Hex
+    hosts: tuple[str, str, str]
+    """The peer ids of its hosts for votes, data and public peers."""
+
+    def to_genesis(self) -> GenesisValidator:
+        """Return its entry in the genesis, with a power of 1."""
+        keys = (self.account, self.l1_address, self.encryption_key)
+        return GenesisValidator(self.name, self.public_key, 1, *self.hosts, *keys)
+
+    def check(self) -> None:
+        """Raise `ValueError` for a fault that the validation of a genesis would miss."""
+        HostPort.parse(self.address).check(len(VALIDATOR_HOSTS) + 1, is_dialed=True)
+        if len(self.l1_address) != 20:
+            raise ValueError("l1_address: expected 20 bytes")
+        if not is_valid_point(self.encryption_key):
+            raise ValueError("encryption_key: expected a compressed secp256k1 key")
+
+
+class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"):
+    """An executor of an external rollup."""
+
+    name: _Name
+    address: str
+    """The HOST:PORT on which it listens."""
+    rollup: _Name
+    account: Hex32
+    """The account from which it pays for its users' transactions if the rollup has an execution client (A39)."""
+    public_key: Hex32
+    hosts: tuple[str]
+    """The peer id of its only host."""
+
+    def to_genesis(self) -> GenesisExecutor:
+        """Return its entry in the genesis."""
+        return GenesisExecutor(self.name, self.public_key)
+
+    def check(self) -> None:
+        """Raise `ValueError` for a fault that the validation of a genesis would miss."""
+        HostPort.parse(self.address).check(1, is_dialed=False)
+
+
+Member: TypeAlias = ValidatorMember | ExecutorMember
+
+
+def describe_validator(name: str, address: HostPort | None, keys: NodeKeys, account: Address) -> ValidatorMember:
+    """Return the public part of a new validator's keys."""
+    (key_set,), ids = keys.key_sets, compute_peer_ids(keys)
+    public = (account, key_set.public_key, key_set.l1_address, key_set.encryption_key)
+    return ValidatorMember(name, str(address or ""), *public, (ids["votes"], ids["data"], ids["open"]))
+
+
+def describe_executor(name: str, address: HostPort, keys: NodeKeys, rollup: str) -> ExecutorMember:
+    """Return the public part of an executor's keys."""
+    assert keys.executor is not None
+    public = (make_gateway_signer(keys).public_key, Ed25519Signer(keys.executor).public_key)
+    return ExecutorMember(name, str(address), rollup, *public, (compute_peer_ids(keys)["open"],))
+
+
+def write_members(path: Path, members: Sequence[Member]) -> None:
+    """Write descriptions as a JSON array."""
+    path.write_text(json.dumps(to_json(members), indent=1) + "\n")
+
+
+def read_members(paths: Sequence[Path]) -> list[Member]:
+    """Read the descriptions in some files. Raise `LocalError` if one is invalid or copies another's name or key."""
+    members: list[Member] = []
+    owners: dict[object, str] = {}
+    for path in paths:
+        for member in _read_file(path):
+            keys = (member.l1_address, member.encryption_key) if isinstance(member, ValidatorMember) else ()
+            for value in (member.name, member.account, member.public_key, *keys, *member.hosts):
+                if value in owners:
+                    problem = f"{member.name} repeats the name, the account or a key of {owners[value]}"
+                    raise LocalError(f"{path}: {problem}; every member needs its own", check="member.repeated")
+                owners[value] = member.name
+            members.append(member)
+    return members
+
+
+def _read_file(path: Path) -> list[Member]:
+    with path.open("rb") as file:
+        data = file.read(MAX_FILE_BYTES)
+    try:
+        members: list[Member] = from_json(parse_json(data, "$"), list[Member])
+        for member in members:
+            member.check()
+            if not is_valid_public_key(member.public_key) or not all(map(is_peer_id, member.hosts)):
+                raise ValueError(f"{member.name} has an invalid public_key or peer id")
+    except (DecodeError, ValueError) as error:
+        remedy = "expected a file that `sequencer init --keys` wrote"
+        raise LocalError(f"{path}: {error}; {remedy}", check="member.format") from None
+    return members

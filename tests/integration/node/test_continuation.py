@@ -1,0 +1,235 @@
+"""Real nodes stop or lose their quorum, and their operators continue the network with the commands (U1-U5)."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from sequencer.api import methods
+from sequencer.api.errors import ErrorCode
+from sequencer.api.transactions import RawTransaction
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import change_setting
+from sequencer.node.store.disk import Disk
+from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk.bridge import Bridge, L1Client
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.devnet.anvil import Anvil
+from sequencer.testing.devnet.genesis.accounts import USER_BALANCE
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+from tests.support.cli import JsonCli
+from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.tools import needs_foundry
+
+
+class Commands:
+    """Runs commands in a thread, so that the nodes keep running."""
+
+    def __init__(self, capture: pytest.CaptureFixture[str]) -> None:
+        self._cli = JsonCli(capture)
+
+    async def __call__(self, *arguments: object, code: int = 0) -> Any:
+        return await trio.to_thread.run_sync(partial(self._cli, *arguments, code=code))
+
+
+async def start_continuation(cluster: NodeCluster, directory: Path, *names: str) -> None:
+    cluster.move(directory, names[0])
+    for name in names:
+        change_setting(directory / name, "rpc.listen", "127.0.0.1:0")
+    await cluster.start(*names)
+
+
+async def commit_transfer(cluster: NodeCluster, amount: int) -> None:
+    """Repeat a transfer until it commits, because an executor on a busy machine can miss the deadline."""
+    while (await cluster.transfer("val0", amount)).status is not Status.COMMIT:
+        await cluster.wait_for_height(await cluster.get_height("val0") + 5, "alpha-0")
+
+
+async def wait_for_stop(cluster: NodeCluster, *names: str) -> None:
+    with trio.fail_after(120):
+        for name in names:
+            async with cluster.nodes[name].client as client:
+                while "stopped" not in (await client.get_status()).problems:
+                    await trio.lowlevel.checkpoint()
+
+
+async def test_U2_network_that_lost_its_quorum_continues_with_keys_that_each_operator_generated(
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+) -> None:
+    old, new, net, cli = tmp_path / "old", tmp_path / "new", tmp_path / "net", Commands(capsys)
+    cluster = NodeCluster(old, nursery)
+    await cluster.start()
+    first = await cluster.transfer("val0", 2)
+    await cluster.transfer("val0", 3)
+    gold = [await cluster.get_gold("val0", name) for name in ("alice", "bob")]
+    export = ("node", "export", "--home", old / "val0", "--output")
+    await cli(*export, tmp_path / "export", code=2)  # The node is running.
+    await cluster.kill()
+    height = (await cli(*export, tmp_path / "export"))["height"]
+    await cli(*export, tmp_path / "stale", "--height", first.certified_height)
+    source = ("--export", tmp_path / "export", "--predecessor")
+
+    names = ("val0", "eve")
+    for port, name, owner in zip((21_000, 21_010), names, NAMES, strict=False):
+        account = "0x" + cluster.stake_accounts[owner].address.hex()
+        await cli("init", "--home", new / name, "--keys", f"{name}=127.0.0.1:{port}", "--stake-account", account)
+    members = [each for name in names for each in ("--member", new / name / "member.json")]
+    assembled = await cli("init", "--home", net, *members, *source, old / "val0" / "genesis.bin")
+    assert assembled["continues"].endswith(f" at {height}")
+    assert sorted(path.name for path in net.iterdir()) == ["genesis.bin", "members.json", "peers.txt", "state.bin"]
+
+    data = bytearray((tmp_path / "export").read_bytes())
+    data[data.rindex(gold[1].to_bytes(4)) + 3] ^= 1
+    (tmp_path / "forged").write_bytes(data)
+    join = ("init", "--home", new / "val0", "--genesis", net / "genesis.bin")
+    for name in ("forged", "stale"):
+        await cli(*join, "--export", tmp_path / name, "--predecessor", old / "val0", code=1)
+    await cli(*join, code=2)
+    await cli(*join, *source, old / "val0")
+    await cli("init", "--home", new / "eve", "--genesis", net / "genesis.bin", *source, old / "val0" / "genesis.bin")
+    await cli("init", "--home", new / "full", "--full-node", "--genesis", net / "genesis.bin")
+
+    await start_continuation(cluster, new, *names, "full")
+    assert [await cluster.get_gold("eve", name) for name in ("alice", "bob")] == gold
+    await cluster.transfer("eve", 2)
+    await cluster.kill("val0")
+    await cluster.start("val0")
+    await cluster.wait_for_height((await cluster.transfer("eve", 1)).height, "full", "val0")
+    assert await cluster.get_gold("full", "bob") == await cluster.get_gold("val0", "bob") == gold[1] + 3
+
+
+async def test_U1_nodes_stop_after_their_last_epoch_and_an_external_rollup_continues_from_it(
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+) -> None:
+    old, new, cli = tmp_path / "old", tmp_path / "new", Commands(capsys)
+    cluster = NodeCluster(old, nursery, NAMES[:2], rollups="alpha:executors=1", epoch_ms=1_000)
+    names = (*cluster.names, "alpha-0")
+
+    async def restart(last_epoch: int, *chosen: str) -> None:
+        await cluster.kill(*names)
+        for name in chosen:
+            change_setting(old / name, "upgrade.last_epoch", str(last_epoch))
+        await cluster.start(*names)
+
+    for name in names:
+        change_setting(old / name, "upgrade.last_epoch", "0")
+    await cluster.start(*names)
+    await wait_for_stop(cluster, *names)
+    async with cluster.nodes["val0"].client as client:
+        with pytest.raises(ResponseError) as refusal:
+            await client.endpoint.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(b"any item")))
+    assert refusal.value.code == ErrorCode.UNAVAILABLE
+
+    await restart(-1, *names)
+    await cluster.wait_for_height(await cluster.get_height("val0") + 1, *names)
+    await commit_transfer(cluster, 5)
+    await cluster.kill(*names)
+    change_setting(old / "val0", "upgrade.last_epoch", "0")
+    with pytest.RaisesGroup(ConfigError, allow_unwrapped=True, flatten_subgroups=True):
+        await cluster.start("val0")
+    last_epoch = max(EpochChangeStore(old / name / "epochs", Disk()).end for name in names) + 1
+    await restart(last_epoch, *names)
+    await wait_for_stop(cluster, *names)
+    gold = await cluster.get_gold("alpha-0", "bob")
+    await cluster.kill(*names)
+
+    results = [await cli("node", "export", "--home", old / name, "--output", tmp_path / name) for name in names]
+    assert {(each["epoch"], each["ends_epoch"]) for each in results} == {(last_epoch, True)}
+    assert len({each["commitment"] for each in results}) == 1
+    create = ("init", "--home", new, "--validators", "val0=127.0.0.1:21000", "--predecessor", old / "val0")
+    assert "executors" in (await cli(*create, "--export", tmp_path / "val1", code=2))["message"]
+    await cli(*create, "--export", tmp_path / "alpha-0", "--param", "idle_ms=50")
+    await start_continuation(cluster, new, "val0", "alpha-0")
+    assert cluster.genesis.parameters.idle_ms == 50
+    await commit_transfer(cluster, 1)
+    await cluster.wait_for_height(await cluster.get_height("val0"), "alpha-0")
+    assert await cluster.get_gold("alpha-0", "bob") == gold + 1 == USER_BALANCE + 6
+
+
+COUNTER = bytes.fromhex("67" + "5f546001015f5500" + "5f5260086018f3")
+"""Deploys a contract that increments its first storage slot on every call."""
+ETHER = 10**9
+"""In gwei."""
+WAIT_SECONDS = 120
+
+
+@pytest.mark.slow
+@needs_foundry
+@pytest.mark.timeout(400)
+async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_quorums_approval(
+    tmp_path: Path,
+    nursery: trio.Nursery,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    l1_anvil: Anvil,
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    old, new, cli, names = tmp_path / "old", tmp_path / "new", Commands(capsys), ("a", "b")
+    key, payer, relayer = derive_key(4), derive_key(5), derive_key(6)
+    address, l1 = get_address(key), ("--l1", l1_anvil.url)
+    paying = (*l1, "--l1-key", "0x" + payer.hex())
+    validators = ("--validators", "a=127.0.0.1:21000,b=127.0.0.1:21010")
+    options = ("--rollups", "evm-a:evm", "--param", "epoch_ms=2000", "--recovery-address", "0x" + address.hex())
+    await cli("init", "--home", old, *validators, *options, *paying)
+    cluster = NodeCluster(tmp_path / "unused", nursery, names)
+
+    async def start(directory: Path) -> None:
+        (directory / "a" / "relayer.key").write_text(relayer.hex())
+        for setting, value in (("relayer_key_file", "relayer.key"), ("turn_seconds", "0")):
+            change_setting(directory / "a", f"l1.{setting}", value)
+        for name in names:
+            change_setting(directory / name, "l1.poll_seconds", "0.2")
+        await start_continuation(cluster, directory, *names)
+
+    async def withdraw(bridge: Bridge, gwei: int) -> int:
+        await bridge.wait_until_anchored(await bridge.start_withdrawal(key, "evm-a", address, gwei), WAIT_SECONDS)
+        return await bridge.collect(payer, address)
+
+    await start(old)
+    async with cluster.nodes["a"].client as client, L1Client(l1_anvil.url) as endpoint:
+        bridge, evm = await Bridge.connect(client, endpoint), EvmClient(client)
+        await bridge.wait_for_entry(await bridge.deposit(key, "evm-a", address, 5 * ETHER), WAIT_SECONDS)
+        counter = await evm.deploy("evm-a", COUNTER, key=key)
+        await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
+        assert await withdraw(bridge, ETHER) == ETHER
+        balance = await evm.get_balance("evm-a", address)
+
+        await cluster.kill()
+        last_epoch = max(EpochChangeStore(old / name / "epochs", Disk()).end for name in names) + 1
+        change_setting(old / "a", "l1.relayer_key_file", '""')  # The hand-over has to post the last checkpoints.
+        for name in names:
+            change_setting(old / name, "upgrade.last_epoch", str(last_epoch))
+        await cluster.start()
+        await wait_for_stop(cluster, *names)
+        await cluster.kill()
+        waiting = await bridge.contract.deposit(key, 1, address, 2 * ETHER)
+
+    await cli("node", "export", "--home", old / "a", "--output", tmp_path / "export")
+    export, genesis = ("--export", tmp_path / "export"), ("--genesis", new / "genesis.bin")
+    source = (*export, "--predecessor", old / "genesis.bin")
+    await cli("init", "--home", new, *validators, *source, *l1, "--param", "evm_gas_burst=20000000")
+    approvals = [
+        (await cli("bridge", "approve", "--home", old / name, *genesis, *export))["approval"] for name in names
+    ]
+    await cli("bridge", "hand-over", approvals[0], *genesis, *source, *paying, code=1)
+    assert len((await cli("bridge", "hand-over", *approvals, *genesis, *source, *paying))["transactions"]) > 1
+    assert not (await cli("bridge", "hand-over", *approvals, *genesis, *source, *paying))["transactions"]
+
+    await start(new)
+    async with cluster.nodes["a"].client as client, L1Client(l1_anvil.url) as endpoint:
+        bridge, evm = await Bridge.connect(client, endpoint), EvmClient(client)
+        await bridge.wait_for_entry(waiting, WAIT_SECONDS)
+        assert await evm.get_balance("evm-a", address) == balance + 2 * ETHER * WEI_PER_GWEI
+        await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
+        assert int(await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "latest"), 16) == 2
+        head = await evm.request("evm-a", "eth_getBlockByNumber", "latest", False)
+        assert int(head["gasLimit"], 16) > cluster.genesis.parameters.evm_block_gas_limit
+        assert await withdraw(bridge, 3 * ETHER) == 3 * ETHER
