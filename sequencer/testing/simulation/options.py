@@ -36,7 +36,7 @@ SIMULATION_PARAMETERS = Parameters(
 """Long intervals keep the event count low, and frequent snapshots exercise recovery."""
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
 """Even the longest leaves time for three epoch changes after the faults have ended."""
-JAIL_MIN_VIEWS = (1, 1, 2, 3)
+JAIL_MIN_VIEWS = (1, 1, 2)
 """A validator leads only one or two views of a simulated epoch."""
 NEVER_JAIL_VIEWS = 10**9
 UNBONDING_MS = 30_000
@@ -142,6 +142,10 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def get_powers(self) -> tuple[int, ...]:
         """Return the voting power of each validator."""
         return self.powers or (1,) * self.validators
+
+    def get_genesis_powers(self, seed: int) -> tuple[int, ...]:
+        """Return the powers in the genesis. Half of the seeds with jailing seat a candidate, as four cannot jail."""
+        return self.get_powers() + (1,) * (self.has_jailing(seed) and seed // 3 % 2 == 1)
 
     def count_tolerated_faulty(self) -> int:
         """Return the largest number of faulty validators that the committee tolerates, or 1 if it tolerates none."""

@@ -446,7 +446,7 @@ def make_genesis(
     """Return the genesis for a seed. Each seed has its own chain id and therefore its own leader schedule."""
     keys = [scheme.make_signer(f"val{index}").public_key for index in range(options.count_nodes(seed))]
     validators = []
-    for index, power in enumerate(options.get_powers()):
+    for index, power in enumerate(options.get_genesis_powers(seed)):
         votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
         validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
     if options.has_l1(seed):

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from sequencer.protocol.host.effects import Effect, PersistBlock, PersistEpoch, PersistEpochChange, PersistVote
+from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.faults.fault import (
     MAX_END_US,
     Fault,
@@ -64,9 +65,9 @@ def _kill(fault: Fault, context: FaultContext, nodes: tuple[int, ...]) -> None:
 
 
 def _draw_absence(context: PlanContext) -> FaultFields:
-    """Draw a crash that lasts from about the first newcomer's seat until late enough to be jailed (K5)."""
-    start_us, end_us = context.rng.randint(6 * SECOND, 16 * SECOND), context.rng.randint(24 * SECOND, MAX_END_US)
-    return start_us, end_us, (context.draw_node(),), (), 0
+    """Draw a long crash of the first candidate, which often has the fifth seat and can therefore be jailed (K5)."""
+    start_us, end_us = context.rng.randint(SECOND, 8 * SECOND), context.rng.randint(20 * SECOND, MAX_END_US)
+    return start_us, end_us, (context.validators - CANDIDATE_COUNT,), (), 0
 
 
 KINDS = (
