@@ -503,6 +503,8 @@ class StatusResponse(Struct, frozen=True):
     """The commitment digest that this node computed for `height`. None at height 0."""
     oldest_height: U64
     """The lowest stored height, or `height` + 1 if no block is stored."""
+    archive_first_height: int | None
+    """On an archive node, the height from which it has every state."""
     certified_height: U64
     peers: int
     connected: tuple[str, ...]

@@ -28,8 +28,12 @@ PassphraseFile = Annotated[
     Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
 ]
 NodeHome = Annotated[Path, Option(metavar="DIR", help="The node's home directory, created by `init` or `devnet`.")]
+Archive = Annotated[
+    bool, Option("--archive", help="Keep all blocks, receipts and historical states. This sets storage.archive.")
+]
 Retain = Annotated[
-    int | None, Option(metavar="N", min=1, max=10**9, help="Number of blocks that each node retains (default 10,000).")
+    int | None,
+    Option(metavar="N", min=1, max=10**9, help="Blocks with transactions that each node retains (default 10,000)."),
 ]
 RetainBytes = Annotated[
     int | None,

@@ -18,6 +18,7 @@ from sequencer.api.keys import read_passphrase
 from sequencer.api.l1_urls import make_absolute
 from sequencer.cli.common import (
     Allocations,
+    Archive,
     CommandError,
     FreezeDelay,
     GenesisParameters,
@@ -202,6 +203,7 @@ def init(
         list[str] | None,
         Option(metavar="ROLLUP=BYTES", rich_help_panel=EXPORT_SECTION, help="Change a rollup's quota. Repeatable."),
     ] = None,
+    archive: Archive = False,
     retain: Retain = None,
     retain_bytes: RetainBytes = None,
     passphrase_file: PassphraseFile = None,
@@ -221,7 +223,14 @@ def init(
         l1 = None if l1 is None else make_absolute(l1)
     except LocalError as error:
         raise CommandError(f"--l1: {error}") from None
-    overrides = {"storage.retain_heights": retain, "storage.retain_bytes": retain_bytes, "l1.url": l1}
+    if archive:
+        reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
+    overrides = {
+        "storage.archive": archive or None,
+        "storage.retain_heights": retain,
+        "storage.retain_bytes": retain_bytes,
+        "l1.url": l1,
+    }
     passphrase = read_passphrase(passphrase_file)
     if l1 is None:
         reject_options("requires --l1", freeze_delay=freeze_delay, recovery_address=recovery_address)

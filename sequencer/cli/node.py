@@ -13,7 +13,7 @@ from typer import Argument, Context, Exit, Option, Typer
 
 from p2p.lazy_imports import defer_imports
 from sequencer.api.keys import read_passphrase
-from sequencer.cli.common import CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
+from sequencer.cli.common import Archive, CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
 from sequencer.cli.exports import export
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
@@ -34,6 +34,7 @@ app.add_typer(adapter_app, name="adapter")
 def node(
     context: Context,
     home: Annotated[Path | None, Option(metavar="DIR", help="The node's home directory, created by `init`.")] = None,
+    archive: Archive = False,
     passphrase_file: PassphraseFile = None,
     stop_when_stdin_closes: StopWhenStdinCloses = False,
     as_json: JsonFlag = False,
@@ -43,11 +44,15 @@ def node(
     The node runs until Ctrl-C or SIGTERM. Its settings are in config.toml in the home directory.
     """
     if context.invoked_subcommand is not None:
-        if home or passphrase_file or stop_when_stdin_closes or as_json:
+        if home or archive or passphrase_file or stop_when_stdin_closes or as_json:
             raise CommandError("put the options after the subcommand, as in `sequencer node config check --home DIR`")
     elif home is None:
         raise CommandError("pass --home DIR, a directory that `sequencer init` created (see --help)")
     else:
+        if archive:  # It is saved, because one later start without the option must not cost the history.
+            from sequencer.node.home.home import change_setting
+
+            change_setting(home, "storage.archive", "true", _check_behaviours)
         run_node(home, passphrase_file, stop_when_stdin_closes, as_json=as_json, is_supervised=False)
 
 

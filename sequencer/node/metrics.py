@@ -70,6 +70,9 @@ class NodeCollector(Collector):
         skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
         yield from self._collect_rollups()
+        if (archive := self.store.archive) is not None:
+            description = "Height from which the archive has every state."
+            yield GaugeMetricFamily("sequencer_archive_first_height", description, archive.heights.start)
         if self.genesis.l1 is not None:
             yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."

@@ -50,6 +50,7 @@ from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.seat import SeatChecker
+from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis
@@ -166,9 +167,18 @@ def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
 def open_store(home: Home, sync_file: SyncFile = sync_data) -> NodeStore:
     """Lock a home and open its store. Raise `LocalError` if a node is running there."""
     is_validator = home.keys.is_validator
-    disk = Disk(Durability(home.config.storage.durability), sync_file)
+    storage = home.config.storage
+    if not storage.archive and (home.path / ARCHIVE_FILE).exists():
+        remedy = f"set it to true, or confirm by deleting {home.path / ARCHIVE_FILE}*"
+        raise ConfigError(
+            "storage.archive", f"is false, so the node would prune its archived history for good; {remedy}"
+        )
+    disk = Disk(Durability(storage.durability), sync_file)
     options = StoreOptions(
-        retain_heights=home.config.storage.retain_heights, retain_bytes=home.config.storage.retain_bytes
+        retain_heights=storage.retain_heights,
+        retain_empty_heights=storage.retain_empty_heights,
+        retain_bytes=storage.retain_bytes,
+        is_archive=storage.archive,
     )
     return NodeStore(home.path, disk, is_validator=is_validator, options=options, is_consistent=matches_commitment)
 
@@ -191,6 +201,7 @@ def make_replica_config(home: Home) -> ReplicaConfig:
         last_epoch=None if last_epoch < 0 else last_epoch,
         local_retain_heights=home.config.storage.retain_heights,
         vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,)),
+        is_archive=home.config.storage.archive,
     )
 
 
@@ -207,6 +218,8 @@ async def _load_replica(home: Home, store: NodeStore) -> Replica:
     replica = await run_abandonable(lambda: Replica(config, add_inherited_state(home, store.load())))
     if config.last_epoch is not None and config.last_epoch < (epoch := replica.committee.epoch):
         raise ConfigError("upgrade.last_epoch", f"the node is already in epoch {epoch}; choose a later one, or -1")
+    if store.archive is not None:
+        await trio.to_thread.run_sync(store.archive.flush)
     return replica
 
 
@@ -270,8 +283,9 @@ async def _run_services(
         get_dial_errors=lambda: network.get_statistics().dial_errors,
         locate=directory.locate,
         get_peer_name=router.get_name,
+        archive=store.archive,
     )
-    evm = NodeEvmBackend(replica, publisher, store.reader)
+    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
@@ -294,6 +308,8 @@ async def _run_services(
         url = f"http://{replace(rpc.listen, port=rpc_port)}"
         addresses = NodeAddresses(url, network.get_listen_addresses(), replica.observer_reason)
         log.info("started", height=publisher.height, rpc=addresses.rpc)
+        if store.archive is not None:
+            log.info("archive_opened", first_height=store.archive.heights.start)
         if replica.observer_reason is not None:
             log.warning("observer_mode", reason=replica.observer_reason)
         if (alarm := replica.get_alarm()) is not None:

@@ -51,6 +51,8 @@ class ReplicaConfig:
     """The operator's choice of retention, which replaces the genesis parameter (L7)."""
     vms: Mapping[str, VMDefinition] = field(default_factory=lambda: BUILTIN_VMS)
     """The VM definitions by name, including the plug-ins of the rollups that this node executes."""
+    is_archive: bool = False
+    """Whether the node stores the state after every block, and so must not skip blocks with state sync (R2)."""
 
     @property
     def retain_heights(self) -> int:

@@ -54,11 +54,15 @@ def recover(
     engine = restored
     replayed: deque[ExecutedBlock] = deque(maxlen=MAX_REINDEXED_BLOCKS)
     schedule = SnapshotSchedule(engine, config.snapshot_interval_heights, config.snapshot_limits)
+    if recovery.archive_states is not None:
+        recovery.archive_states(engine.capture_states())
     for block in recovery.blocks:
         executed = execute_block(config, engine, block, recovery.get_admitted_items(block.header))
         replayed.append(executed)
         schedule.record(block, executed)
         on_replayed(block, executed)
+        if recovery.archive_states is not None:
+            recovery.archive_states(engine.capture_states())
     return StartupState(engine, tuple(replayed), schedule)
 
 

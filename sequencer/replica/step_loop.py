@@ -186,6 +186,8 @@ class StepLoop:
         self._collect(self._epoch.lanes.output.effects, effects)
         self._persist_claims(effects)
         effects.append(out.PersistBlock(done.block))
+        if self._epoch.config.is_archive:
+            effects.append(out.StoreStates(self._epoch.engine.capture_states()))
         effects.append(out.StoreExecution(done.executed))
         self._epoch.shares.on_executed(done.block.header.height)
         self._epoch.certifier.on_executed(done.executed)

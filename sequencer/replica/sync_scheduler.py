@@ -10,8 +10,15 @@ from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
 from sequencer.replica.sync.state_sync import SnapshotNeed
 
-EXECUTOR_TOO_FAR_BEHIND = "cannot sync: peers have pruned the next block, and their snapshots omit this rollup"
+EXECUTOR_TOO_FAR_BEHIND = (
+    "cannot sync: peers have pruned the next block, and their snapshots omit this rollup; "
+    "add an archive node to p2p.seeds in config.toml"
+)
 """The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
+ARCHIVE_TOO_FAR_BEHIND = (
+    "cannot sync: peers have pruned the next block, and an archive node skips none; add another archive node to "
+    "p2p.seeds in config.toml, or sync with storage.archive = false and then start the history from there"
+)
 TRUST_EXPIRED = (
     "cannot sync: peers have pruned the next block, and this node's newest committee is too old to vouch for a "
     "snapshot; set sync.trust in config.toml to what `sequencer proof sync` prints on a node that you trust"
@@ -125,13 +132,13 @@ class SyncScheduler:
         """Return whether the node should run state sync, and why (R2).
 
         A node never does so after an alarm. Neither does an executor, because validators' snapshots omit the state of
-        its external rollup (A9). It also needs a committee that it trusts (E13).
+        its external rollup (A9), nor an archive node. It also needs a committee that it trusts (E13).
         """
         if self._services.follower.is_before_trust or self._services.state_sync.first_trusted_epoch is None:
             return SnapshotNeed.NONE
         need = self._compute_need()
         is_disabled = need is not SnapshotNeed.NONE and (
-            self._epoch.config.external_rollups or self._epoch.guard.alarm is not None
+            self._epoch.config.external_rollups or self._epoch.config.is_archive or self._epoch.guard.alarm is not None
         )
         return SnapshotNeed.NONE if is_disabled else need
 
@@ -146,14 +153,12 @@ class SyncScheduler:
 
     def describe(self) -> str | None:
         """Return the progress or last failure of state sync in readable form, if there is any."""
-        if (
-            self._epoch.config.external_rollups
-            and self._epoch.guard.alarm is None
-            and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED
-        ):
-            return EXECUTOR_TOO_FAR_BEHIND
+        config = self._epoch.config
+        is_stuck = self._services.block_sync.lacks_source(self._epoch.pipeline.supplied_height)
+        if is_stuck and (config.external_rollups or config.is_archive) and self._epoch.guard.alarm is None:
+            return EXECUTOR_TOO_FAR_BEHIND if config.external_rollups else ARCHIVE_TOO_FAR_BEHIND
         if self._services.follower.is_before_trust:
             return f"fetching epoch changes up to sync.trust, now at epoch {self._services.follower.epoch}"
-        if self._services.state_sync.first_trusted_epoch is None and self._compute_need() is SnapshotNeed.BLOCKS_PRUNED:
+        if self._services.state_sync.first_trusted_epoch is None and is_stuck:
             return TRUST_EXPIRED
         return self._services.state_sync.describe()

@@ -68,16 +68,21 @@ class NodeCluster:
         behaviours: Mapping[str, str] | None = None,
         epoch_ms: int | None = None,
         parameters: Mapping[str, Any] | None = None,
+        retain_empty_heights: int = 0,
     ) -> None:
-        """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour."""
+        """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour.
+
+        Empty blocks count towards `retain_heights` by default, so that an idle cluster prunes.
+        """
         network = generate_network(DevnetConfig(len(names), rollups, 7))
         changed = replace(network.genesis.parameters, idle_ms=60, pace_ms=10, **parameters or {})
         changed = replace(changed, epoch_ms=epoch_ms or changed.epoch_ms)
         network = replace(network, genesis=replace(network.genesis, parameters=changed))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
+        storage = {"storage.retain_heights": retain_heights, "storage.retain_empty_heights": retain_empty_heights}
         configs = [
-            override(config, {"storage.retain_heights": retain_heights, "executor.behaviour": faults.get(config.name)})
+            override(config, {**storage, "executor.behaviour": faults.get(config.name)})
             for config in make_configs(network)
         ]
         write_homes(network, directory, configs)
@@ -103,12 +108,11 @@ class NodeCluster:
         self.hub = MemoryHub()
         self._make_network = self.hub.create
 
-    async def start_full_node(self, name: str) -> None:
-        """Create and start a full node that follows all validators."""
+    async def start_full_node(self, name: str, settings: Mapping[str, object] | None = None) -> None:
+        """Create and start a full node that follows all validators, with changed settings by dotted path."""
+        config = override(replace(self._full_node, name=name), settings or {})
         seed = hashlib.sha256(name.encode()).digest()
-        write_home(
-            self.get_home(name), replace(self._full_node, name=name), NodeKeys((), None, None, seed), self.genesis
-        )
+        write_home(self.get_home(name), config, NodeKeys((), None, None, seed), self.genesis)
         await self.start(name)
 
     async def start(self, *names: str, sync_file: SyncFile = sync_data) -> None:

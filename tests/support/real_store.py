@@ -71,7 +71,7 @@ class RealStore(SimulatedStore):
         self.executions: list[StoreExecution] = []
         """Execution results since the last sync. A crash that loses any record also loses these."""
         self._home = home
-        self._options = StoreOptions(genesis.parameters.retain_heights, MAX_SEGMENT_BYTES)
+        self._options = StoreOptions(genesis.parameters.retain_heights, MAX_SEGMENT_BYTES, retain_empty_heights=0)
         self._rng = rng
         self._opened = ExitStack()
         home.mkdir(parents=True)

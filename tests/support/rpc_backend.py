@@ -13,6 +13,7 @@ from sequencer.api.results import AccountResponse, DevAccount, GossipCounts, L1R
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_item
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.rpc.backend import NotExecutedError, TransactionRecord
 from sequencer.node.rpc.bundle_trace import BundleTrace
@@ -153,6 +154,12 @@ class InMemoryBackend:
             raise NotExecutedError(self._genesis.get_rollup(rollup))
         return self.engine
 
+    async def read_state(self, height: int, rollup: int, key: str) -> StateReading:
+        return self.get_executed_state(rollup).read_state(height, rollup, key)
+
+    async def list_entries(self, height: int, rollup: int, prefix: str) -> StateListing:
+        return self.get_executed_state(rollup).list_entries(height, rollup, prefix)
+
     def advance(self, *, is_certified: bool = True) -> BlockRecord:
         """Execute the pending items as the next block and, by default, certify it."""
         parent = self.engine.header
@@ -253,6 +260,7 @@ class InMemoryBackend:
             sync_state=None,
             faulty_snapshot_peers={},
             executes=None,
+            archive_first_height=None,
             state={"system": StateUsage(208, 1 << 20)},
             rollups=describe_rollups(self.genesis, self.engine, self.engine.height),
         )

@@ -7,6 +7,7 @@ import sqlite3
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from sequencer.node.store.disk import Disk, Durability, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions, initialize_store
@@ -127,8 +128,9 @@ def make_home(tmp_path: Path, disk: Disk | None = None) -> Path:
     return home
 
 
-def open_store(home: Path, **options: int) -> NodeStore:
-    return NodeStore(home, Disk(), options=StoreOptions(**options))
+def open_store(home: Path, **options: Any) -> NodeStore:
+    """Open a store that by default counts every height towards its retention, with content or not."""
+    return NodeStore(home, Disk(), options=StoreOptions(**{"retain_empty_heights": 0, **options}))
 
 
 def open_flaky_store(home: Path) -> tuple[NodeStore, FlakySync]:

@@ -16,6 +16,7 @@ from typer import Option
 
 from sequencer.cli.common import (
     Allocations,
+    Archive,
     FreezeDelay,
     GenesisParameters,
     JsonFlag,
@@ -71,6 +72,7 @@ def devnet(
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
     seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
+    archive: Archive = False,
     retain: Retain = None,
     retain_bytes: RetainBytes = None,
     ready_file: Annotated[Path | None, Option(metavar="FILE", help="Describe the network here once it is up.")] = None,
@@ -152,6 +154,8 @@ def devnet(
             l1=l1,
             freeze_delay=freeze_delay,
         )
+        if archive:
+            reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
         options = RunOptions(
             port=port,
             durability=durability,
@@ -160,6 +164,7 @@ def devnet(
             allowed_peer_ids=tuple(allow_peer or ()),
             full_nodes=full_nodes,
             behaviours=tuple(misbehave or ()),
+            is_archive=archive or None,
             retain_bytes=retain_bytes,
             retain_heights=retain,
             mutant=mutant or "",

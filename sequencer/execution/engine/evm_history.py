@@ -1,56 +1,117 @@
 """The states of an EVM rollup's recent blocks, and what else is needed to replay those blocks.
 
 Ethereum tools pin a block number and query it for a while. `VersionHistory` counts the sequencer's heights, which pass
-much faster than the blocks of a quiet rollup.
+much faster than the blocks of a quiet rollup. An *empty* block changes only the keys that record it, so the history
+keeps its header and derives its state on demand.
 """
 
 from __future__ import annotations
 
+import zlib
+from bisect import bisect_right
 from collections import deque
+from dataclasses import dataclass, field
 
-from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.ethereum.block import Header
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.state import BLOCK_HASHES, HEAD_KEY, make_block_hash_key, read_bytes, read_head
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.block_inputs import BlockInputs
 
 MAX_BLOCKS = 256
+"""Limit on the blocks whose state is stored."""
 MIN_BLOCKS = 8
 """Retained regardless of their size, because the latest durable block trails execution."""
 MAX_BYTES = 32 << 20
-"""The memory for tree nodes that only older blocks use, and for the inputs of the blocks."""
+"""The memory for tree nodes that only older blocks use, and for inputs and headers. An idle day takes about 18 MB."""
+MAX_EMPTY_RUN = 4_096
+"""After this many empty blocks, the next one's state is stored, so that an idle history can shrink in steps."""
+_HEADER_OVERHEAD_BYTES = 48
+
+
+@dataclass(slots=True)
+class _Run:
+    """A block whose state is stored, and the empty blocks that follow it."""
+
+    number: int
+    state: StateTree
+    inputs: BlockInputs
+    size: int
+    """The memory that a replay of the block needs: its inputs, and the nodes of its parent's state that it replaced."""
+    empty_size: int = 0
+    """The memory that the empty blocks need."""
+    headers: list[bytes] = field(default_factory=list)
+    """Those of the empty blocks. They are compressed, because half of each is zeros."""
 
 
 class EvmHistory:
     """The state after each of one rollup's latest blocks."""
 
     def __init__(self, state: StateTree) -> None:
-        self._states = deque([state])
         self._newest = read_head(state).number
-        self._inputs: deque[tuple[BlockInputs, int]] = deque()
-        """The inputs and their size for each block whose parent's state is retained."""
-        self._input_bytes = 0
+        self._runs = deque([_Run(self._newest, state, BlockInputs(), 0)])
+        self._latest = deque([state], MIN_BLOCKS)
+        """The states that most queries ask for, whether or not their blocks are empty."""
+        self._size = 0
+        self._derived: tuple[int, StateTree] | None = None
 
     def append(self, state: StateTree, inputs: BlockInputs) -> None:
         """Add the state after the next block, and that block's inputs."""
-        self._states.append(state)
-        self._inputs.append((inputs, size := inputs.measure()))
-        self._input_bytes += size
+        parent, run = self._latest[-1], self._runs[-1]
+        size = state.replaced_bytes - parent.replaced_bytes
         self._newest += 1
-        while len(self._states) > MAX_BLOCKS or (len(self._states) > MIN_BLOCKS and self._measure() > MAX_BYTES):
-            self._states.popleft()
-            self._input_bytes -= self._inputs.popleft()[1]
+        self._latest.append(state)
+        if read_head(state).state_root == parent.root and len(run.headers) < MAX_EMPTY_RUN:
+            run.headers.append(zlib.compress(read_bytes(state, HEAD_KEY), 1))
+            # Later empty blocks replace only nodes that earlier ones have created, and that nothing retains.
+            size = size * (len(run.headers) <= BLOCK_HASHES) + len(run.headers[-1]) + _HEADER_OVERHEAD_BYTES
+            run.empty_size += size
+        else:
+            size += inputs.measure()
+            self._runs.append(_Run(self._newest, state, inputs, size))
+        self._size += size
+        while len(self._runs) > 1 and self._should_evict():
+            self._size -= self._runs.popleft().empty_size + self._runs[0].size
+            self._runs[0].inputs = BlockInputs()
 
-    def _measure(self) -> int:
-        return self._states[-1].replaced_bytes - self._states[0].replaced_bytes + self._input_bytes
+    def _should_evict(self) -> bool:
+        may_shrink = self._newest + 1 - self._runs[1].number >= MIN_BLOCKS
+        return len(self._runs) > MAX_BLOCKS or (may_shrink and self._size > MAX_BYTES)
 
     @property
     def numbers(self) -> range:
         """The numbers of the retained blocks."""
-        return range(self._newest + 1 - len(self._states), self._newest + 1)
+        return range(self._runs[0].number, self._newest + 1)
+
+    def _find_run(self, number: int) -> _Run:
+        return self._runs[bisect_right(self._runs, number, key=lambda run: run.number) - 1]
+
+    def get_header(self, number: int) -> Header | None:
+        """Return a block's header, or None if the block is not retained."""
+        if number not in self.numbers:
+            return None
+        run = self._find_run(number)
+        if number == run.number:
+            return read_head(run.state)
+        return Header.from_bytes(zlib.decompress(run.headers[number - run.number - 1]))
 
     def get(self, number: int) -> StateTree | None:
-        """Return the state after a block, or None if it is not retained."""
-        return self._states[number - self._newest - 1] if number in self.numbers else None
+        """Return the state after a block, or None if it is not retained. An old empty block takes milliseconds."""
+        if number not in self.numbers:
+            return None
+        if self._newest - number < len(self._latest):
+            return self._latest[number - self._newest - 1]
+        if self._derived is None or self._derived[0] != number:
+            run, writes = self._find_run(number), {}
+            for each in range(max(run.number, number - BLOCK_HASHES) + 1, number + 1):
+                writes[HEAD_KEY] = header = zlib.decompress(run.headers[each - run.number - 1])
+                writes[make_block_hash_key(each)] = keccak(header)
+            self._derived = number, run.state.update(writes)
+        return self._derived[1]
 
     def get_inputs(self, number: int) -> BlockInputs | None:
         """Return the inputs of a block, or None unless the states before and after it are retained."""
-        return self._inputs[number - self._newest - 1][0] if number in self.numbers[1:] else None
+        if number not in self.numbers[1:]:
+            return None
+        run = self._find_run(number)
+        return run.inputs if number == run.number else BlockInputs()

@@ -23,6 +23,7 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
+from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
@@ -93,6 +94,14 @@ class ExecutedState:
     def commitment(self) -> Commitment:
         """The commitment of the latest executed height."""
         return self._latest.commitment
+
+    def capture_states(self) -> ExecutedStates:
+        """Return the states that every node holds after the latest block, without copying them."""
+        latest = self._latest
+        entries = tuple(each for each in latest.entries if not self._config.is_external.get(each.namespace))
+        states = {each.namespace: latest.states[each.namespace] for each in entries}
+        inputs = {rollup: each.get_inputs(each.numbers[-1]) for rollup, each in self.evm_histories.items()}
+        return ExecutedStates(latest.commitment, entries, states, inputs)
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Return a key's latest value, or None if it is absent."""

@@ -17,7 +17,12 @@ from p2p.addresses import HostPort, is_peer_id
 from p2p.limits import PeerLimits
 from sequencer.api.l1_urls import split_urls
 from sequencer.node.http.config import RpcConfig
-from sequencer.node.store.node_store import DEFAULT_RETAIN_BYTES, DEFAULT_RETAIN_HEIGHTS, MIN_RETAIN_BYTES
+from sequencer.node.store.node_store import (
+    DEFAULT_RETAIN_BYTES,
+    DEFAULT_RETAIN_EMPTY_HEIGHTS,
+    DEFAULT_RETAIN_HEIGHTS,
+    MIN_RETAIN_BYTES,
+)
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.light.trust import TrustedEpoch
 
@@ -54,7 +59,8 @@ class P2pConfig:
     """
     seeds: dict[str, HostPort] = field(default_factory=dict)
     """Further nodes to follow, as PEER_ID = "HOST:PORT" of their public host. A new node needs one if the genesis
-    validators have all left. An entry for a validator overrides the address that it has registered.
+    validators have all left, and an archive node here supplies the blocks that they have pruned. An entry for a
+    validator overrides the address that it has registered.
     """
     limits: PeerLimits = field(default_factory=PeerLimits)
     """Limits on peers that are neither validators nor allowed peers. An IPv6 /64 counts as one address."""
@@ -117,8 +123,14 @@ class StorageConfig:
 
     durability: DurabilityName = "fsync"
     """With "fsync", the node survives a power loss. With "os", it skips syncs and survives only a process crash."""
+    archive: bool = False
+    """Whether to keep all blocks, receipts and historical states. The node then ignores the limits below, and never
+    skips blocks with state sync.
+    """
     retain_heights: Annotated[int, Meta(ge=1, le=10**9)] = DEFAULT_RETAIN_HEIGHTS
-    """The number of recent blocks to keep, with their receipts. An idle network adds about two blocks per second."""
+    """The number of recent blocks with transactions to keep, with their receipts and the empty blocks among them."""
+    retain_empty_heights: Annotated[int, Meta(ge=0, le=10**9)] = DEFAULT_RETAIN_EMPTY_HEIGHTS
+    """The most empty blocks to keep in addition. An idle network adds about two per second."""
     retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
     """The size of the stored blocks above which the oldest are pruned, even within `retain_heights`."""
 

@@ -17,6 +17,7 @@ from sequencer.api.results import AccountResponse, BundleStatus, DevAccount, L1R
 from sequencer.execution.atomicity.audit import Dispute
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.node.rpc.bundle_trace import BundleTrace
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.ordering.consensus.vote_history import ViewVotes
@@ -96,6 +97,12 @@ class RpcBackend(Protocol):
 
         Do not keep the result across an `await`, because state sync can replace it.
         """
+
+    async def read_state(self, height: Height, rollup: RollupId, key: str) -> StateReading:
+        """Return a key's value after a recent or archived height, or raise `HeightNotRetainedError`."""
+
+    async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
+        """Like `read_state`, for all keys with a prefix. This scans the whole state."""
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
         """Submit 1..1,000 items and return one result for each, in order.

@@ -1,4 +1,4 @@
-"""The node's implementation of `EvmBackend`. It reads states from the engine, and blocks from the store in threads."""
+"""The node's implementation of `EvmBackend`. It reads recent states from the engine, and the rest from the store."""
 
 from __future__ import annotations
 
@@ -12,22 +12,24 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.node_backend import READ_THREADS
 from sequencer.node.runtime.publisher import Publisher
+from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, Header
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.state import HEAD_KEY
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import make_evm_account
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica
-from sequencer.vm.evm.block_inputs import BlockInputs
 
 
 class NodeEvmBackend:
     """Serves queries about EVM rollups. `sequencer.node.rpc.eth.backend.EvmBackend` documents the methods."""
 
-    def __init__(self, replica: Replica, publisher: Publisher, reader: BlockReader) -> None:
+    def __init__(self, replica: Replica, publisher: Publisher, reader: BlockReader, archive: Archive | None) -> None:
+        self._archive = archive
         self._replica = replica
         self._publisher = publisher
         self._reader = reader
@@ -42,11 +44,24 @@ class NodeEvmBackend:
         assert isinstance(encoded, bytes)
         return Header.from_bytes(encoded)
 
-    def get_state(self, rollup: RollupId, number: int) -> StateTree | None:
-        return self._replica.engine.evm_histories[rollup].get(number)
+    def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
+        return self._replica.engine.evm_histories[rollup].get_header(number)
 
-    def get_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
-        return self._replica.engine.evm_histories[rollup].get_inputs(number)
+    async def read_state(self, rollup: RollupId, number: int) -> StateTree | None:
+        state = self._replica.engine.evm_histories[rollup].get(number)
+        if state is not None or self._archive is None:
+            return state
+        return await run_metered_thread(partial(self._archive.get_evm_state, rollup, number), self._limiter)
+
+    async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
+        inputs = self._replica.engine.evm_histories[rollup].get_inputs(number)
+        if inputs is not None or self._archive is None:
+            return inputs
+        return await run_metered_thread(partial(self._archive.get_evm_inputs, rollup, number), self._limiter)
+
+    async def count_blocks_with_logs(self, rollup: RollupId, numbers: range, limit: int) -> int:
+        count = partial(self._reader.count_evm_blocks_with_logs, rollup, numbers, limit)
+        return await run_metered_thread(count, self._limiter)
 
     async def read_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]

@@ -26,6 +26,7 @@ from sequencer.api.results import (
     StatusResponse,
 )
 from sequencer.execution.atomicity.dry_run import dry_run_item
+from sequencer.execution.engine.history import HeightNotRetainedError, StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.health import HealthMonitor
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread, wait_for_cpu
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from sequencer.execution.atomicity.dry_run import DryRunResult
     from sequencer.execution.engine.engine import ExecutionEngine
     from sequencer.node.bridge.reader import L1Reader
+    from sequencer.node.store.archive import Archive, ArchivedState
     from sequencer.node.store.block_reader import BlockReader, TransactionRow
     from sequencer.ordering.consensus.vote_history import ViewVotes
     from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -61,7 +63,7 @@ if TYPE_CHECKING:
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.committee import Committee, Validator
     from sequencer.protocol.items.cross_rollup import MessageDelivery
-    from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height, RollupId
+    from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
     from sequencer.protocol.results.claims import EpochClaims
     from sequencer.protocol.results.executed import ExecutedBlock
     from sequencer.replica.replica import Replica
@@ -98,7 +100,9 @@ class NodeBackend:
         get_dial_errors: Callable[[], dict[str, str]] = dict,
         get_peer_name: Callable[[int], str] = str,
         l1_reader: L1Reader | None = None,
+        archive: Archive | None = None,
     ) -> None:
+        self._archive = archive
         self._l1_reader = l1_reader
         self._locate = locate
         self._get_peer_name = get_peer_name
@@ -174,6 +178,7 @@ class NodeBackend:
             height=height,
             commitment=self._publisher.commitment if height and statistics.alarm is None else None,
             oldest_height=oldest or height + 1,
+            archive_first_height=None if self._archive is None else self._archive.heights.start,
             certified_height=min(statistics.certified_height, height),
             halt_reason=HALT_REASON if statistics.is_halted else None,
             peers=len(statistics.peers),
@@ -288,6 +293,30 @@ class NodeBackend:
         if rollup != SYSTEM_NAMESPACE and rollup not in engine.local_rollups:
             raise self._make_not_executed_error(rollup)
         return engine
+
+    async def read_state(self, height: Height, rollup: RollupId, key: str) -> StateReading:
+        try:
+            return self.get_executed_state(rollup).read_state(height, rollup, key)
+        except HeightNotRetainedError as error:
+            state = await self._open_archived(height, rollup, error)
+        return StateReading(height, state.resolved_height, await self._read(state.get, key))
+
+    async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
+        try:
+            return self.get_executed_state(rollup).list_entries(height, rollup, prefix)
+        except HeightNotRetainedError as error:
+            state = await self._open_archived(height, rollup, error)
+        return StateListing(height, state.resolved_height, await self._read(state.list_entries, prefix))
+
+    async def _open_archived(self, height: Height, rollup: RollupId, error: HeightNotRetainedError) -> ArchivedState:
+        """Return a state that is no longer in memory, or raise `error` with a remedy."""
+        if rollup != SYSTEM_NAMESPACE and self._genesis.get_rollup(rollup).kind is RollupKind.EXTERNAL:
+            raise error
+        if self._archive is None:
+            raise HeightNotRetainedError(f"{error}; ask an archive node")
+        if (state := await self._read(self._archive.get_state, rollup, height)) is None:
+            raise HeightNotRetainedError(f"{error}, and this archive starts at height {self._archive.heights.start}")
+        return state
 
     def _make_not_executed_error(self, rollup: RollupId) -> NotExecutedError:
         definition, executor = self._genesis.get_rollup(rollup), self._replica.get_statistics().executor

@@ -7,8 +7,10 @@ block_store    Writing and pruning of batches, blocks, execution results and cer
 block_reader   Thread-safe queries of that data.
 segments       The append-only files that hold it.
 index          The SQLite index of those files, which is updated in the background.
+index_check    The check of a large index for damage, which does not delay the start.
 transaction_index   Its tables for finding items by id.
 snapshots      Execution states for restarts and state sync.
+archive        The history of the state on an archive node.
 epoch_changes  The proofs of epoch changes.
 evidence_log   Evidence against Byzantine validators.
 encoding       The checksummed record format.

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from sequencer.node.store import evm_index
 from sequencer.node.store.claims import ClaimReader
 from sequencer.node.store.encoding import (
     ExecutionView,
@@ -28,7 +29,6 @@ from sequencer.node.store.encoding import (
     decode_stored_block,
 )
 from sequencer.node.store.epoch_changes import EpochChangeStore
-from sequencer.node.store.evm_index import FIND_EVM_BLOCKS
 from sequencer.node.store.index import wrap_sqlite_errors
 from sequencer.node.store.interface import list_header_only_heights
 from sequencer.node.store.segments import FrameLocation, SegmentReader, list_segments
@@ -47,6 +47,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 MAX_SQLITE_INTEGER = 2**63 - 1
 MAX_VERIFIED_EXECUTIONS = 1_024
 MAX_EVM_BLOCKS_SCANNED = 1_024
+MAX_EVM_BLOCKS_SKIPPED = 32_768
 MAX_EVM_BLOCKS_READ = 16
 MAX_EVM_GAS_READ = 8_000_000
 """The limits of one query for EVM blocks. A block's gas bounds its size."""
@@ -228,19 +229,35 @@ class BlockReader:
         The prefix ends at a limit or at the first block that is missing.
         """
         blocks: list[EvmBlock] = []
-        end, gas = numbers.start, 0
-        rows = self._query(FIND_EVM_BLOCKS, rollup, end, min(numbers.stop, end + MAX_EVM_BLOCKS_SCANNED))
+        rows, end = self._list_evm_blocks(rollup, numbers, needs_logs=not is_wanted(0))
+        gas = 0
         for number, height, bloom in rows:
-            if number != end or len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
-                break
+            if len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
+                return blocks, number
             if is_wanted(int.from_bytes(bloom)):
                 block = self._get_evm_block(rollup, height)
                 if block is None or block.header.number != number:
-                    break
+                    return blocks, number
                 blocks.append(block)
                 gas += block.header.gas_used
-            end += 1
         return blocks, end
+
+    def _list_evm_blocks(self, rollup: RollupId, numbers: range, needs_logs: bool) -> tuple[list[tuple[Any, ...]], int]:
+        """Return rows of the index for a prefix of `numbers` in which no block is missing, and that prefix's end."""
+        start = numbers.start
+        if needs_logs:
+            end = min(numbers.stop, start + MAX_EVM_BLOCKS_SKIPPED)
+            rows = self._query(evm_index.FIND_EVM_BLOCKS_WITH_LOGS, rollup, start, end, MAX_EVM_BLOCKS_SCANNED)
+            end = rows[-1][0] + 1 if len(rows) == MAX_EVM_BLOCKS_SCANNED else end
+            if self._query(evm_index.COUNT_EVM_BLOCKS, rollup, start, end)[0][0] == end - start:
+                return rows, end
+        rows = self._query(evm_index.FIND_EVM_BLOCKS, rollup, start, min(numbers.stop, start + MAX_EVM_BLOCKS_SCANNED))
+        rows = [row for number, row in enumerate(rows, start) if row[0] == number]
+        return rows, start + len(rows)
+
+    def count_evm_blocks_with_logs(self, rollup: RollupId, numbers: range, limit: int) -> int:
+        """Return how many of these blocks are stored and have logs, up to `limit`."""
+        return int(self._query(evm_index.COUNT_EVM_BLOCKS_WITH_LOGS, rollup, numbers.start, numbers.stop, limit)[0][0])
 
     def _get_evm_block(self, rollup: RollupId, height: Height) -> EvmBlock | None:
         execution = self._view_execution(height)

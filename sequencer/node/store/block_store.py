@@ -31,6 +31,7 @@ from sequencer.node.store.encoding import (
     make_stored_block,
 )
 from sequencer.node.store.index import BatchSlot, BlockIndex, CorruptIndexError
+from sequencer.node.store.index_check import IndexCheck
 from sequencer.node.store.segments import (
     MAX_SEGMENT_BYTES,
     FrameLocation,
@@ -48,6 +49,8 @@ from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 
 BLOCK_DIRECTORY = "blocks"
+DAMAGE_MARKER_FILE = "index.damaged"
+"""Makes the next start rebuild the index, which it would not check in time if the index is large."""
 MAX_BACKLOG_FRAMES = 8_192
 MAX_BACKLOG_BYTES = 16 << 20
 """Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
@@ -68,8 +71,16 @@ class BlockStore:
     """One thread at a time may call `write` or `check_unordered_batches`. Any thread may index and prune meanwhile."""
 
     def __init__(
-        self, home: Path, disk: Disk, max_segment_bytes: int = MAX_SEGMENT_BYTES, max_segment_heights: int = 2**62
+        self,
+        home: Path,
+        disk: Disk,
+        max_segment_bytes: int = MAX_SEGMENT_BYTES,
+        max_segment_heights: int = 2**62,
+        max_segment_content: int = 2**62,
     ) -> None:
+        """A segment is rotated at any of three limits: its bytes, its heights, and its blocks with content."""
+        self._disk = disk
+        self._damage_marker = home / DAMAGE_MARKER_FILE
         self.directory = home / BLOCK_DIRECTORY
         self.index_path = home / "index.sqlite"
         self.counters: Counter[str] = Counter()
@@ -84,7 +95,8 @@ class BlockStore:
         self._unordered: dict[Digest, BatchSlot] = {}
         """The slot of each stored batch that a block can still include. The lane windows bound them."""
         self._max_segment_heights = max_segment_heights
-        self._segment_start_height = 0
+        self._max_segment_content = max_segment_content
+        self._segment_start_height = self._segment_content = 0
         self._top_height = 0
         with ExitStack() as opened:
             self._writer = SegmentWriter(self.directory, disk, max_segment_bytes)
@@ -93,10 +105,15 @@ class BlockStore:
             opened.callback(self._index.close)
             self._index_tail()
             self._remove_orphan_segments()
+            self._check = None if self._index.is_checked else IndexCheck(self.index_path)
+            if self._check is not None:
+                opened.callback(self._check.close)
             self.check_unordered_batches()
             self._opened = opened.pop_all()
 
     def _open_index(self) -> BlockIndex:
+        if self._damage_marker.exists():
+            return self._replace_index("index_altered")
         if not self.index_path.exists() and self._writer.end > FrameLocation(1, 0, 0):
             return self._replace_index("index_missing")
         try:
@@ -121,6 +138,7 @@ class BlockStore:
         self.counters[reason] += 1
         for suffix in ("", "-wal", "-shm"):
             remove_file(self.index_path.with_name(self.index_path.name + suffix))
+        remove_file(self._damage_marker)
         return BlockIndex(self.index_path)
 
     def _index_tail(self) -> None:
@@ -174,8 +192,14 @@ class BlockStore:
     def lock_index(self) -> Iterator[BlockIndex]:
         """Verify the index, bring it up to date and yield it for exclusive use."""
         with self._index_lock:
-            self._index.verify()
-            self.update_index()
+            try:
+                if self._check is not None and self._check.failure is not None:
+                    raise self._check.failure
+                self._index.verify()
+                self.update_index()
+            except CorruptIndexError:
+                self._disk.replace(self._damage_marker)
+                raise
             yield self._index
 
     def _index_entries(self, entries: Iterable[_Entry], end: FrameLocation) -> None:
@@ -230,6 +254,7 @@ class BlockStore:
                 stored = make_stored_block(value, position)
                 yield stored, encode_frame(FrameKind.BLOCK, encode(stored))
             case ExecutedBlock():
+                self._segment_content += value.has_content
                 yield value, encode_frame(FrameKind.EXECUTED, encode_executed_block(value))
             case CommitmentCertificate():
                 yield value, encode_frame(FrameKind.COMMITMENT_CERTIFICATE, encode(value))
@@ -254,17 +279,21 @@ class BlockStore:
         if self._segment_start_height == 0:
             self._segment_start_height = self._top_height
         is_old = self._top_height >= self._segment_start_height + self._max_segment_heights
-        if self._writer.rotate_if_full(force=is_old):
-            self._segment_start_height = self._top_height
+        if self._writer.rotate_if_full(force=is_old or self._segment_content >= self._max_segment_content):
+            self._segment_start_height, self._segment_content = self._top_height, 0
 
     def prune(self, query_floor: Height, block_floor: Height) -> bool:
-        """Prune old data, and return whether a segment was deleted.
+        """Prune old data, and return whether a segment was deleted. A long history takes several calls.
 
         Args:
             query_floor: The lowest height whose execution results and certificates are retained.
             block_floor: The lowest height whose blocks and batches are retained.
         """
         with self.lock_index() as index:
+            query_floor, block_floor = (
+                index.limit_floor("executed", query_floor),
+                index.limit_floor("blocks", block_floor),
+            )
             with index.transaction():
                 index.prune(query_floor, block_floor)
             expired = index.get_segments_below(min(query_floor, block_floor))
@@ -286,6 +315,11 @@ class BlockStore:
                     copies.append((value, encode_frame(frame.kind, frame.body)))
         self._append(copies, sync=True)
         self.update_index()
+
+    @property
+    def segment_count(self) -> int:
+        """The number of segments on disk."""
+        return self._writer.count
 
     def get_segment_numbers(self) -> list[int]:
         """Return the numbers of the segments on disk."""

@@ -15,11 +15,15 @@ CREATE TABLE evm_blocks (
     height INTEGER, rollup INTEGER, number INTEGER NOT NULL, bloom BLOB NOT NULL,
     PRIMARY KEY (height, rollup)) WITHOUT ROWID;
 CREATE INDEX evm_blocks_by_number ON evm_blocks (rollup, number);
+CREATE INDEX evm_blocks_with_logs ON evm_blocks (rollup, number) WHERE bloom != x'';
 """
 
-FIND_EVM_BLOCKS = """
-SELECT number, height, bloom FROM evm_blocks WHERE rollup = ? AND number >= ? AND number < ? ORDER BY number
-"""
+_IN_RANGE = "WHERE rollup = ? AND number >= ? AND number < ?"
+_WITH_LOGS = f"evm_blocks INDEXED BY evm_blocks_with_logs {_IN_RANGE} AND bloom != x''"
+FIND_EVM_BLOCKS = f"SELECT number, height, bloom FROM evm_blocks {_IN_RANGE} ORDER BY number"
+FIND_EVM_BLOCKS_WITH_LOGS = f"SELECT number, height, bloom FROM {_WITH_LOGS} ORDER BY number LIMIT ?"
+COUNT_EVM_BLOCKS = f"SELECT COUNT(*) FROM evm_blocks {_IN_RANGE}"
+COUNT_EVM_BLOCKS_WITH_LOGS = f"SELECT COUNT(*) FROM (SELECT 1 FROM {_WITH_LOGS} LIMIT ?)"
 
 
 def put_evm_blocks(db: sqlite3.Connection, block: ExecutedBlock) -> None:

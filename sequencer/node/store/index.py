@@ -25,7 +25,11 @@ from sequencer.protocol.errors import StoreError
 from sequencer.protocol.primitives import Cut, Digest, Epoch, Height, Position, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 
-SCHEMA_VERSION = 7
+SCHEMA_VERSION = 8
+MAX_STARTUP_CHECK_BYTES = 32 << 20
+"""A larger index is checked in the background, because reading all its rows would delay the node's start."""
+MAX_PRUNED_HEIGHTS = 2_048
+"""Limit on the heights that one transaction deletes, whose rows it holds in memory for the checksum."""
 
 _SCHEMA = f"""
 CREATE TABLE meta (name TEXT PRIMARY KEY, first INTEGER NOT NULL, second INTEGER NOT NULL) WITHOUT ROWID;
@@ -38,7 +42,9 @@ CREATE TABLE blocks (
     height INTEGER PRIMARY KEY, epoch INTEGER NOT NULL, has_finalization INTEGER NOT NULL, is_closing INTEGER NOT NULL,
     segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 CREATE TABLE executed (
-    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
+    height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL,
+    has_content INTEGER NOT NULL);
+CREATE INDEX executed_with_content ON executed (height) WHERE has_content;
 CREATE TABLE certificates (
     height INTEGER PRIMARY KEY, segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL);
 {transaction_index.SCHEMA}
@@ -69,6 +75,7 @@ _ENVIRONMENT_ERRORS = frozenset(
     }
 )
 """Errors that do not indicate a corrupt file, so rebuilding would not help."""
+_ALTERED = "the block index was altered; restart the node to rebuild it"
 _READ_ERRORS = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR_SHORT_READ, 8458)
 """The I/O errors that count as corruption. 8458 is SQLITE_IOERR_CORRUPTFS, which older builds do not name."""
 
@@ -108,6 +115,17 @@ def _is_corruption(error: sqlite3.Error) -> bool:
     return code & 0xFF not in _ENVIRONMENT_ERRORS
 
 
+def check_index(db: sqlite3.Connection) -> None:
+    """Read one version of the whole index, and raise `CorruptIndexError` if its structure or rows are damaged."""
+    with wrap_sqlite_errors("check"), db:
+        db.execute("BEGIN")
+        (result,) = db.execute("PRAGMA quick_check(1)").fetchone()
+        if result != "ok":
+            raise CorruptIndexError(f"the block index is corrupt: {result}; restart the node to rebuild it")
+        if not index_checksum.is_checksum_valid(db):
+            raise CorruptIndexError(_ALTERED, check="index.checksum")
+
+
 class BlockIndex:
     """The index's only writer. This class is not thread-safe."""
 
@@ -126,11 +144,11 @@ class BlockIndex:
                 self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
             elif version != SCHEMA_VERSION:
                 raise CorruptIndexError(f"block index has version {version}, expected {SCHEMA_VERSION}")
-            (result,) = self._db.execute("PRAGMA quick_check(1)").fetchone()
-            if result != "ok":
-                raise CorruptIndexError(f"block index is corrupt: {result}")
-            self._verified_version: int | None = None
-            self.verify()
+            (self._verified_version,) = self._db.execute("PRAGMA data_version").fetchone()
+            self.is_checked = path.stat().st_size <= MAX_STARTUP_CHECK_BYTES
+            """False if the caller must still run `check_index`."""
+            if self.is_checked:
+                check_index(self._db)
             index_checksum.track_changes(self._db)
             opened.pop_all()
 
@@ -139,8 +157,7 @@ class BlockIndex:
         with wrap_sqlite_errors("read"):
             (version,) = self._db.execute("PRAGMA data_version").fetchone()
             if version != self._verified_version and not index_checksum.is_checksum_valid(self._db):
-                message = "the block index was altered; restart the node to rebuild it"
-                raise CorruptIndexError(message, check="index.checksum")
+                raise CorruptIndexError(_ALTERED, check="index.checksum")
         self._verified_version = version
 
     @contextmanager
@@ -200,7 +217,8 @@ class BlockIndex:
         """Index an executed block, the results of its items, and its decisions on pending items."""
         height = block.header.height
         with wrap_sqlite_errors("write"):
-            self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?)", (height, *location))
+            row = height, *location, block.has_content
+            self._db.execute("INSERT OR REPLACE INTO executed VALUES (?, ?, ?, ?, ?)", row)
             transaction_index.put_transactions(self._db, block)
             evm_index.put_evm_blocks(self._db, block)
 
@@ -264,6 +282,19 @@ class BlockIndex:
                 "DELETE FROM certificates WHERE height < MIN(?, (SELECT MAX(height) FROM certificates))", (query_floor,)
             )
 
+    def limit_floor(self, table: str, floor: Height) -> Height:
+        """Lower a floor so that pruning up to it deletes at most `MAX_PRUNED_HEIGHTS` of a table's heights."""
+        with wrap_sqlite_errors("read"):
+            (lowest,) = self._db.execute(f"SELECT MIN(height) FROM {table}").fetchone()
+        return floor if lowest is None else min(floor, int(lowest) + MAX_PRUNED_HEIGHTS)
+
+    def get_content_floor(self, count: int) -> Height:
+        """Return the lowest height of the newest `count` blocks with content, or 0 if there are fewer."""
+        query = "SELECT height FROM executed WHERE has_content ORDER BY height DESC LIMIT 1 OFFSET ?"
+        with wrap_sqlite_errors("read"):
+            row = self._db.execute(query, (count - 1,)).fetchone()
+        return 0 if row is None else int(row[0])
+
     def get_segment_numbers(self) -> list[int]:
         """Return the numbers of the indexed segments in ascending order."""
         with wrap_sqlite_errors("read"):
@@ -307,10 +338,13 @@ class BlockIndex:
 
     def delete_below(self, height: Height) -> None:
         """Delete the blocks, batches and results below `height`, after a snapshot has replaced them (R2)."""
-        with wrap_sqlite_errors("write"):
-            transaction_index.prune_transactions(self._db, height)
-            for table in ("blocks", "batches", "executed", "evm_blocks"):
-                self._db.execute(f"DELETE FROM {table} WHERE height < ?", (height,))
+        floor = 0
+        while floor < height:
+            floor = self.limit_floor("blocks", height)
+            with self.transaction():
+                transaction_index.prune_transactions(self._db, floor)
+                for table in ("blocks", "batches", "executed", "evm_blocks"):
+                    self._db.execute(f"DELETE FROM {table} WHERE height < ?", (floor,))
 
     def close(self) -> None:
         """Close the database."""

@@ -25,6 +25,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStates,
 )
 from sequencer.protocol.host.events import (
     BatchesLoaded,
@@ -49,8 +50,8 @@ PersistEffect: TypeAlias = (
 )
 """A write that must be durable before any later effect, such as sending a vote, is performed."""
 
-StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreCommitmentCertificate | StoreEvidence
-"""Any write. The last three need not be durable, because their data can be recomputed or fetched from peers."""
+StoreEffect: TypeAlias = PersistEffect | StoreExecution | StoreStates | StoreCommitmentCertificate | StoreEvidence
+"""Any write. The last four need not be durable, because their data can be recomputed or fetched from peers."""
 
 
 class Store(Protocol):

@@ -21,6 +21,7 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from sequencer.node.store.archive import Archive
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, BlockStore, StoredValue
 from sequencer.node.store.claims import ClaimStore
@@ -62,6 +63,7 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
     StoreEvidence,
     StoreExecution,
+    StoreStates,
 )
 from sequencer.protocol.host.events import (
     BatchesLoaded,
@@ -79,10 +81,11 @@ from sequencer.protocol.results.executed import ExecutedBlock
 MAX_LOAD_BYTES = 3 << 20
 """A soft limit on the batch payloads or the proofs that are loaded for one response."""
 MIN_SEGMENT_HEIGHTS = 32
-"""A block segment is rotated after a quarter of `retain_heights` or after this many heights, whichever is more."""
+"""A block segment is rotated after a quarter of the retained heights or after this many, whichever is more."""
 MIN_RETAINED_SEGMENTS = 8
 """Segments are small enough for this many to fit in `retain_bytes`."""
 DEFAULT_RETAIN_HEIGHTS = 10_000
+DEFAULT_RETAIN_EMPTY_HEIGHTS = 500_000
 DEFAULT_RETAIN_BYTES = 2 << 30
 MIN_RETAIN_BYTES = 1 << 20
 VOTE_LOG_DIRECTORY = "votes"
@@ -100,11 +103,25 @@ class StoreOptions:
     """Local storage settings, which may differ between nodes."""
 
     retain_heights: int = DEFAULT_RETAIN_HEIGHTS
-    """The number of recent heights whose blocks and execution results are retained. It must be at least 1."""
+    """The number of recent blocks with content that are retained with their results. It must be at least 1."""
     max_segment_bytes: int = MAX_SEGMENT_BYTES
     """The size at which a block segment is rotated."""
     retain_bytes: int = DEFAULT_RETAIN_BYTES
     """The total size of the block segments above which heights are pruned even within `retain_heights`."""
+    retain_empty_heights: int = DEFAULT_RETAIN_EMPTY_HEIGHTS
+    """The number of further heights that are retained if they lie between or above those blocks."""
+    is_archive: bool = False
+    """Whether the store prunes nothing and keeps the history of the state."""
+
+    def get_segment_limits(self) -> tuple[int, int, int]:
+        """Return the bytes, the heights and the blocks with content after which a block segment is rotated."""
+        if self.is_archive:
+            return self.max_segment_bytes, 2**62, 2**62
+        return (
+            min(self.max_segment_bytes, self.retain_bytes // MIN_RETAINED_SEGMENTS),
+            max(MIN_SEGMENT_HEIGHTS, (self.retain_heights + self.retain_empty_heights) // 4),
+            max(MIN_SEGMENT_HEIGHTS, self.retain_heights // 4),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,12 +158,13 @@ class NodeStore:
         self._vote_log: VoteLog | None = None
         self._observer_reason: str | None = None
         self._newest_mark: FinalizedMark | None = None
-        segment_heights = max(MIN_SEGMENT_HEIGHTS, self._options.retain_heights // 4)
-        segment_bytes = min(self._options.max_segment_bytes, self._options.retain_bytes // MIN_RETAINED_SEGMENTS)
         with ExitStack() as opened:
             opened.callback(os.close, lock_home(home))
             _check_format(home, disk)
-            self._blocks = opened.enter_context(closing(BlockStore(home, disk, segment_bytes, segment_heights)))
+            self._blocks = opened.enter_context(closing(BlockStore(home, disk, *self._options.get_segment_limits())))
+            self.archive: Archive | None = None
+            if self._options.is_archive:
+                self.archive = opened.enter_context(closing(Archive(home, disk.durability)))
             self._snapshots = SnapshotStore(home / "snapshots", disk)
             self._evidence = opened.enter_context(closing(EvidenceLog(home / EVIDENCE_FILE, disk)))
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
@@ -197,12 +215,15 @@ class NodeStore:
 
     def _load(self, index: BlockIndex) -> RecoveredState:
         snapshot = self._snapshots.load_newest()
+        if snapshot is not None and self._can_complete_archive(snapshot.metadata.header.height):
+            snapshot = None
         base = 0 if snapshot is None else snapshot.metadata.header.height
         is_from_peers = snapshot is not None and not index.has_block(base)
         if snapshot is not None and is_from_peers:
             # The history up to a snapshot from peers does not connect to later blocks (R2).
-            with index.transaction():
+            if self.archive is None:  # An archive installs none, so it has only lost that one block.
                 index.delete_below(base + 1)
+            with index.transaction():
                 index.delete_orphan_batches(snapshot.metadata.header)
         top = self._drop_blocks_after_gap(index, base)
         self._blocks.check_unordered_batches()
@@ -229,7 +250,14 @@ class NodeStore:
             alarm=self._read_alarm(),
             epoch_changes=self._epoch_changes.get_newest(MAX_RECENT_EPOCHS),
             vote_log_epoch=epoch,
+            archive_states=None if self.archive is None else self.archive.add,
         )
+
+    def _can_complete_archive(self, height: Height) -> bool:
+        """Return whether the archive ends below a snapshot's height, and a replay from the genesis can fill the gap."""
+        if self.archive is None or height < self.archive.heights.stop:
+            return False
+        return sum(1 for _ in self.reader.iterate_blocks(1, height + 1)) == height
 
     def _read_alarm(self) -> str | None:
         path = self.home / ALARM_FILE
@@ -339,6 +367,8 @@ class NodeStore:
         for effect in effects:
             if isinstance(effect, PersistEpochChange):
                 self._epoch_changes.save(effect.change)
+            elif isinstance(effect, StoreStates) and self.archive is not None:
+                self.archive.add(effect.states)
             elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
                 self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot)
 
@@ -351,10 +381,18 @@ class NodeStore:
 
     def maintain(self) -> None:
         """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's."""
+        options = self._options
+        if self.archive is not None:
+            self.archive.flush()
         with self._blocks.lock_index() as index:
-            size_floor = index.get_size_floor(self._options.retain_bytes)
-        top = self.reader.get_block_heights()[1]
-        query_floor = max(top - self._options.retain_heights + 1, min(size_floor, top))
+            if options.is_archive:
+                return
+            size_floor = index.get_size_floor(options.retain_bytes)
+            content_floor = index.get_content_floor(options.retain_heights)
+        oldest, top = self.reader.get_block_heights()
+        recent_floor = top - options.retain_heights + 1
+        height_floor = max(min(content_floor, recent_floor), recent_floor - options.retain_empty_heights)
+        query_floor = max(height_floor, min(size_floor, top), oldest)
         if query_floor <= 1:
             return
         certified = self._get_certified_height()
@@ -370,6 +408,8 @@ class NodeStore:
 
     def save_snapshot(self, effect: SaveSnapshot) -> None:
         """Encode and durably save a snapshot of the node's own state."""
+        if self.archive is not None:
+            self.archive.flush()  # A restart replays only the blocks above the snapshot.
         self._save(effect.header, effect.commitment, bytes(effect.snapshot))
 
     def _save(self, header: BlockHeader, commitment: Commitment, state: bytes) -> None:
@@ -424,7 +464,7 @@ class NodeStore:
         return StoreStatistics(
             self._disk.sync_count,
             None if self._vote_log is None else self._vote_log.position,
-            len(self._blocks.get_segment_numbers()),
+            self._blocks.segment_count,
             {name: counters[name] for name in sorted(counters)},
         )
 

@@ -41,6 +41,7 @@ class SegmentWriter:
         # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
         disk.rewrite(get_segment_path(directory, self.number))
         self._file = AppendFile(get_segment_path(directory, self.number), disk)
+        self._created, self._removed = len(list_segments(directory)), 0
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
@@ -74,6 +75,7 @@ class SegmentWriter:
         self._file.sync()
         self._file.close()
         self.number += 1
+        self._created += 1
         self._file = AppendFile(get_segment_path(self._directory, self.number), self._disk)
         self._end = 0
         return True
@@ -86,6 +88,12 @@ class SegmentWriter:
     def remove(self, number: int) -> None:
         """Delete a segment other than the active one."""
         remove_file(get_segment_path(self._directory, number))
+        self._removed += 1
+
+    @property
+    def count(self) -> int:
+        """The number of segments. Listing them would take long on an archive node."""
+        return self._created - self._removed
 
     def close(self) -> None:
         """Close the file and discard any buffered frames."""

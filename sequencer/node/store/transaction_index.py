@@ -19,6 +19,8 @@ from sequencer.protocol.results.executed import ExecutedBlock
 
 RUN_ROWS = 16_384
 """The size at which a run is closed. It then occupies about 120 pages."""
+RUNS_PER_DOUBLING = 64
+"""That size doubles after this many runs, so the probes of a lookup grow only logarithmically on an archive node."""
 _PREFIX_BYTES = 16
 
 
@@ -68,7 +70,10 @@ def put_transactions(db: sqlite3.Connection, block: ExecutedBlock) -> None:
         return
     height = block.header.height
     run, size, top_height = db.execute("SELECT * FROM runs ORDER BY number DESC LIMIT 1").fetchone() or (0, 0, 0)
-    if size >= RUN_ROWS:
+    if (
+        size >= RUN_ROWS
+        and size >= RUN_ROWS << db.execute("SELECT COUNT(*) FROM runs").fetchone()[0] // RUNS_PER_DOUBLING
+    ):
         run, size, top_height = run + 1, 0, 0
     for stage, ids in stages.items():
         db.execute(_INSERT, {"run": run, "ids": b"".join(ids), "count": len(ids), "stage": stage, "height": height})

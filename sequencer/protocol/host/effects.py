@@ -19,6 +19,7 @@ from sequencer.protocol.chain.epoch_change import EpochChange, Membership
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.chain.vote import Certificate
+from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
@@ -115,6 +116,13 @@ class StoreExecution:
     """Index the result of executing a block and notify subscribers."""
 
     block: ExecutedBlock
+
+
+@dataclass(frozen=True, slots=True)
+class StoreStates:
+    """Add the states after a block to the history. Only an archive node emits this."""
+
+    states: ExecutedStates
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,6 +303,7 @@ Effect: TypeAlias = (
     | PersistEpoch
     | UpdateMembership
     | StoreExecution
+    | StoreStates
     | StoreCommitmentCertificate
     | StoreEvidence
     | SaveSnapshot

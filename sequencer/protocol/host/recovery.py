@@ -17,6 +17,7 @@ from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.codec import WireStruct
+from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.primitives import Digest, Epoch, Height, Position, ValidatorIndex, View
 
 
@@ -96,6 +97,8 @@ class RecoveredState:
     """The epoch of the latest `PersistEpoch`. The validator must not sign in an earlier one."""
     inherited_state: bytes | None = None
     """The initial state of a continuation. It is needed only if there is no snapshot (U4)."""
+    archive_states: Callable[[ExecutedStates], None] | None = None
+    """If set, it receives the states from which replay starts, and then those after each replayed block."""
 
 
 EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)

@@ -85,3 +85,8 @@ class ExecutedBlock:
     """The blocks that embedded EVM rollups sealed, sorted by rollup. Each hash is its rollup's receipt root (A33)."""
     plaintexts: tuple[bytes, ...] = ()
     """The decrypted items. They precede the items of the block's batches in `results` (H8)."""
+
+    @property
+    def has_content(self) -> bool:
+        """Whether the block admits or decides a transaction. The certificates of idle executors do not count (L7)."""
+        return bool(self.outcomes) or any(result.status is Status.PENDING for result in self.results)

@@ -153,6 +153,20 @@ def build_tree(entries: Iterable[StateEntry]) -> StateTree:
     return StateTree(*_build_subtree(entries, 0))
 
 
+def iterate_changes(old: StateTree, new: StateTree) -> Iterator[tuple[str, StateValue | None]]:
+    """Yield the writes that turn `old` into `new`. Nodes that the two versions share are skipped."""
+    pairs = [(old.node, new.node)]
+    while pairs:
+        before, after = pairs.pop()
+        if isinstance(before, tuple) and isinstance(after, tuple):
+            pairs += [pair for pair in zip(before[:-1], after[:-1], strict=True) if pair[0] is not pair[1]]
+        elif before is not after:
+            removed = dict(_gather(before))
+            for bucket in _list_buckets((after,), []):
+                yield from ((key, value) for key, value in _decode_bucket(bucket) if removed.pop(key, None) != value)
+            yield from ((key, None) for key in removed)
+
+
 def compute_ordered_root(entries: Iterable[StateEntry]) -> Digest | None:
     """Compute the root of a stream of entries in constant memory.
 

@@ -44,7 +44,7 @@ class _PendingRequest:
 
 
 class BlockSync:
-    """Sends one request at a time, choosing peers round-robin."""
+    """Sends one request at a time, choosing round-robin among the peers that may have the next block."""
 
     def __init__(
         self,
@@ -76,8 +76,8 @@ class BlockSync:
         self._retry_ms = 0
         self._requested_at: Height | None = None
         """The delivered height at the time of the last request."""
-        self._pruned: set[ValidatorId] = set()
-        self._pruned_at: Height = 0
+        self._oldest: dict[ValidatorId, Height] = {}
+        """The lowest stored height of each peer whose latest response said that it has pruned the next block (L7)."""
         self.backward_sync = BackwardSync()
         self.requests_sent = 0
 
@@ -87,7 +87,6 @@ class BlockSync:
         self._pending = None
         self._is_waiting = False
         self._late.clear()
-        self._pruned.clear()
         self.backward_sync.clear()
 
     def set_continuous(self, is_continuous: bool, peers: Iterable[ValidatorId]) -> None:
@@ -125,7 +124,7 @@ class BlockSync:
             self.rotation.on_disconnected(peer)
         self._heights.pop(peer, None)
         self._late.discard(peer)
-        self._pruned.discard(peer)
+        self._oldest.pop(peer, None)
         if self._pending is not None and self._pending.peer == peer:
             self._pending = None
 
@@ -175,7 +174,8 @@ class BlockSync:
         if self._lacks_shares and rotation.peer is not None:
             rotation.on_failure(rotation.peer)  # It has omitted the shares.
         self._is_waiting = has_more and not is_blocked
-        peer = None if self._is_waiting else rotation.choose(now, MIN_BLOCKED_MS // 4 if is_blocked else 0)
+        pause_ms = MIN_BLOCKED_MS // 4 if is_blocked else 0
+        peer = None if self._is_waiting else rotation.choose(now, pause_ms, self._list_pruned(delivered))
         return None if peer is None else self._make_request(peer, delivered, now)
 
     def get_timer(self, blocked_since_ms: int | None) -> int | None:
@@ -206,6 +206,7 @@ class BlockSync:
         else:
             self._pending = None
         self._source_height = response.newest
+        self._oldest.pop(peer, None)
         blocks = tuple(block for block in response.blocks if block.header.height > head.height)
         if head.is_closing and (response.blocks or not lacks_shares):
             return ()  # Only the next epoch's committee can verify later blocks.
@@ -213,8 +214,8 @@ class BlockSync:
             return ()  # Another peer has already supplied these blocks.
         if not blocks:
             self._heights[peer] = min(self._heights.get(peer, 0), head.height)
-            if response.oldest > (supplied := head.height - lacks_shares) + 1:
-                self._record_pruned(peer, supplied)
+            if response.oldest > head.height - lacks_shares + 1:
+                self._oldest[peer] = response.oldest
             if self.rotation is not None:
                 self.rotation.on_failure(peer)
             return ()
@@ -283,13 +284,8 @@ class BlockSync:
         `knows_heights` is false on a full node until state sync has requested offers. Its peers do not report their
         heights, so it assumes that it is far behind until then.
         """
-        if self._pruned and self._pruned_at == delivered:
-            candidates = (
-                self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
-            )
-            has_source = any(height > delivered and peer not in self._pruned for peer, height in candidates.items())
-            if not has_source or self._is_weak_quorum(self._pruned):
-                return SnapshotNeed.BLOCKS_PRUNED
+        if self._oldest and (self.lacks_source(delivered) or self._is_weak_quorum(self._list_pruned(delivered))):
+            return SnapshotNeed.BLOCKS_PRUNED
         is_first_contact = self.rotation is not None and not knows_heights
         return (
             SnapshotNeed.FAR_BEHIND
@@ -306,12 +302,16 @@ class BlockSync:
     def _is_weak_quorum(self, peers: Iterable[ValidatorId]) -> bool:
         return self.peer_committee.is_weak_quorum(self.peer_committee.select_members(peers))
 
-    def _record_pruned(self, peer: ValidatorId, delivered: Height) -> None:
-        """Record that a peer claims to have pruned the block after `delivered` (L7)."""
-        if self._pruned_at != delivered:
-            self._pruned.clear()
-        self._pruned_at = delivered
-        self._pruned.add(peer)
+    def _list_pruned(self, delivered: Height) -> list[ValidatorId]:
+        """Return the peers that claim to have pruned the block after `delivered` (L7)."""
+        return [peer for peer, oldest in self._oldest.items() if oldest > delivered + 1]
+
+    def lacks_source(self, delivered: Height) -> bool:
+        """Return whether a peer has pruned the block after `delivered`, and no other is left that might store it."""
+        if not (pruned := self._list_pruned(delivered)):
+            return False
+        heights = self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
+        return not any(height > delivered and peer not in pruned for peer, height in heights.items())
 
     def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
         # A valid response need not contain the shares, so it does not guarantee progress (I14).
@@ -319,6 +319,8 @@ class BlockSync:
         candidates = [peer for peer, height in sorted(self._heights.items()) if is_blocked or height > delivered]
         if not candidates:
             return None
+        pruned = self._list_pruned(delivered)
+        candidates = [peer for peer in candidates if peer not in pruned] or candidates
         peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
         self._last_peer = peer
         return self._make_request(peer, delivered, now)

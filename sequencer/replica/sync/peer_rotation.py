@@ -6,6 +6,8 @@ withholding validator can delay the node only briefly.
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from sequencer.protocol.primitives import Instant, ValidatorId
 
 ROTATION_INTERVAL_MS = 10_000
@@ -48,10 +50,10 @@ class PeerRotation:
         if self.peer == peer:
             self.peer = None
 
-    def choose(self, now: Instant, pause_ms: int = 0) -> ValidatorId | None:
+    def choose(self, now: Instant, pause_ms: int = 0, avoided: Container[ValidatorId] = ()) -> ValidatorId | None:
         """Return the peer for a request, or None if it is too early or no peer is connected.
 
-        The following request is delayed by at least `pause_ms`.
+        The following request is delayed by at least `pause_ms`. An `avoided` peer is chosen only if all are.
         """
         if not self._connected or now.mono_ms < self.next_ms:
             return None
@@ -59,7 +61,7 @@ class PeerRotation:
         interval_ms = BACKOFF_INTERVAL_MS if self._failures > BACKOFF_FAILURES else MIN_REQUEST_INTERVAL_MS
         self.next_ms = now.mono_ms + max(interval_ms, pause_ms)
         if self.peer is None or now.mono_ms >= self._since_ms + ROTATION_INTERVAL_MS:
-            candidates = sorted(self._connected)
+            candidates = sorted([peer for peer in self._connected if peer not in avoided] or self._connected)
             self.peer = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
             self._since_ms = now.mono_ms
         return self.peer

@@ -68,6 +68,7 @@ class RunOptions:
     mutant: str = ""
     """The name of a deliberate bug that every node applies to itself."""
     l1_url: str | None = None
+    is_archive: bool | None = None
 
 
 def is_devnet(directory: Path) -> bool:
@@ -220,6 +221,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "p2p.gossip": options.is_gossip_enabled,
             "p2p.allowed_peer_ids": tuple(dict.fromkeys(config.p2p.allowed_peer_ids + options.allowed_peer_ids)),
             "storage.durability": options.durability,
+            "storage.archive": options.is_archive,
             "storage.retain_heights": options.retain_heights,
             "storage.retain_bytes": options.retain_bytes,
             "l1.url": options.l1_url,

@@ -6,10 +6,10 @@ but not yet taken in the contract's transient storage, from which `take` reads t
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import TypeAlias
+from collections.abc import Iterable
 
 from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.block_inputs import Messages
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.vm.evm.execution import TransientStorage
 
@@ -17,9 +17,6 @@ MAILBOX_ADDRESS = (0xB0D2).to_bytes(20)
 MAX_MESSAGES = 16
 MAX_MESSAGE_BYTES = 4_096
 SENT_TOPIC, TAKEN_TOPIC = keccak(b"Sent(bytes32,bytes)"), keccak(b"Taken(bytes32)")
-
-Messages: TypeAlias = Mapping[bytes, tuple[int, bytes]]
-"""The sending leg and the payload of each message, by key."""
 
 
 class Mailbox:

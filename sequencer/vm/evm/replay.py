@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
-from sequencer.vm.evm.block_inputs import BlockInputs
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer
 from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import EvmVM

@@ -17,6 +17,7 @@ from sequencer.protocol.ethereum.block import (
     compute_bloom,
     encode_receipt,
 )
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.native import require_engine
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -24,7 +25,6 @@ from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.block_inputs import BlockInputs
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
 from sequencer.vm.interface import BlockContext, VMFactory

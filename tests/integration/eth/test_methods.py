@@ -19,7 +19,6 @@ from sequencer.node.rpc.eth.chain import Chain
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.ethereum.transaction import SET_CODE
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, FOREVER, KEYS, sign
@@ -141,7 +140,7 @@ async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: 
         code, message = await node.fail("eth_sendRawTransaction", raw)
         assert (code, message[: len(expected)]) == (-32000, expected)
 
-    assert (await node.fail("eth_sendRawTransaction", make(nonce=1_000)))[0] == -32005
+    assert (await node.fail("eth_sendRawTransaction", make(nonce=2_000)))[0] == -32005
     assert (await node.fail("eth_sendRawTransaction", "0xzz"))[0] == -32602
     assert await node.call("eth_getBalance", ALICE) == balance
     assert await node.call("eth_getTransactionCount", ALICE, "pending") == "0x1"
@@ -346,9 +345,9 @@ async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkey
         assert digest in str(await node.call(*query))
 
     def get_earlier_head(chain: Chain) -> Header:
-        state = chain.backend.get_state(chain.rollup.id, int(number, 16) - 1)
-        assert state is not None
-        return read_head(state)
+        header = chain.backend.get_recent_header(chain.rollup.id, int(number, 16) - 1)
+        assert header is not None
+        return header
 
     monkeypatch.setattr(Chain, "head", property(get_earlier_head))
     for query in queries:

@@ -231,3 +231,9 @@ def test_cheap_or_invalid_staking_options_are_refused(
     assert init_network(tmp_path / "net", *arguments) == 2
     assert option in capsys.readouterr().err
     assert not (tmp_path / "net").exists()
+
+
+def test_archive_is_written_to_the_settings_and_excludes_a_retention(genesis: Path, tmp_path: Path) -> None:
+    assert init(genesis, tmp_path / "full", "--archive", "--retain", "5") != 0
+    assert init(genesis, tmp_path / "full", "--archive") == 0
+    assert read_home(tmp_path / "full").config.storage.archive

@@ -10,12 +10,12 @@ from sequencer.execution.engine import evm_history
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.ethereum.state import list_account_entries
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.inbox import Deposit
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
-from sequencer.vm.evm.block_inputs import BlockInputs
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
@@ -101,3 +101,33 @@ def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_
 
     assert history.numbers == range(11, 21)
     assert [history.get_inputs(number) for number in (11, 12, 20, 21)] == [None, large, large, None]
+
+
+def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(evm_history, "MAX_BLOCKS", 4)
+    monkeypatch.setattr(evm_history, "MAX_EMPTY_RUN", 280)
+    harness = EvmHarness()
+    harness.run(encode_plain(harness.make()))
+    history, roots = harness.engine.evm_histories[ROLLUP], {}
+    for _ in range(300):
+        harness.run(step_ms=2_000)
+        roots[history.numbers[-1]] = harness.engine.get_state(ROLLUP).root
+
+    assert history.numbers == range(302)
+    for number in (2, 3, 257, 258, 281, 282, 283, 301):
+        state = history.get(number)
+        assert state is not None
+        assert (state.root, history.get_header(number)) == (roots[number], read_head(state))
+    monkeypatch.setattr(evm_history, "MAX_BYTES", 0)
+    harness.run(step_ms=2_000)
+    assert history.numbers == range(282, 303)
+
+
+def test_inputs_survive_their_encoding(chain: ClaimsHarness) -> None:
+    history = chain.engine.evm_histories[ROLLUP]
+    inputs = history.get_inputs(history.numbers[-1])
+    assert inputs is not None
+    assert all((inputs.deposits, inputs.messages, inputs.aborted))
+    assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs

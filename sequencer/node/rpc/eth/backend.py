@@ -7,10 +7,10 @@ from typing import Protocol
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.protocol.ethereum.block import EvmBlock, Header
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.block_inputs import BlockInputs
 
 
 class EvmBackend(Protocol):
@@ -19,11 +19,17 @@ class EvmBackend(Protocol):
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
 
-    def get_state(self, rollup: RollupId, number: int) -> StateTree | None:
-        """Return the state after a block, or None if it is not retained."""
+    def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
+        """Return the header of a block whose state is in memory, or else None."""
 
-    def get_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
+    async def read_state(self, rollup: RollupId, number: int) -> StateTree | None:
+        """Return the state after a block, or None if it is not retained. An archived one supports only `get`."""
+
+    async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return what a replay of a block needs, or None if its parent's state is not retained."""
+
+    async def count_blocks_with_logs(self, rollup: RollupId, numbers: range, limit: int) -> int:
+        """Return how many of these blocks are stored and have logs, up to `limit`."""
 
     async def read_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]

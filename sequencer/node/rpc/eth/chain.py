@@ -26,6 +26,11 @@ def make_error(message: str) -> RpcError:
     return RpcError(ErrorCode.SERVER_ERROR, message)
 
 
+def make_missing_state_error(number: int) -> RpcError:
+    """Return geth's error for a block whose state the node does not have."""
+    return make_error(f"historical state of block {number} is not available; ask an archive node that has this block")
+
+
 def _accept_all(bloom: int) -> bool:
     return True
 
@@ -78,24 +83,36 @@ class Chain:
         self, numbers: range, is_wanted: Callable[[int], bool] = _accept_all
     ) -> tuple[list[EvmBlock], int]:
         """Return the wanted blocks in a non-empty prefix of `numbers`, which must exist, and the end of that prefix."""
-        if derived := self._derive_block(numbers.start):
-            return [derived] if is_wanted(0) else [], numbers.start + 1
-        blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
-        if end == numbers.start:
-            message = f"pruned history unavailable: this node does not have block {end}; use one with longer retention"
+        derived, end = self._derive_block(numbers.start), numbers.start
+        if derived is None or len(numbers) > 1:
+            blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
+        if end > numbers.start:
+            return blocks, end
+        if derived is None and (state := await self._read_state(end)) is not None:
+            derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no segment.
+        if derived is None:
+            message = f"pruned history unavailable: this node does not have block {end}; ask an archive node"
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)
-        return blocks, end
+        return [derived] if is_wanted(0) else [], end + 1
 
     def _derive_block(self, number: int) -> EvmBlock | None:
         """Return an empty block from the header in its state. This also covers block 0 and a snapshot's head."""
-        state = self._get_retained_state(number)
-        if state is None or (header := read_head(state)).transactions_root != EMPTY_LIST_ROOT:
+        if self._is_in_genesis(number):
+            return self._make_empty_block(read_head(self._genesis_state))
+        return self._make_empty_block(self.backend.get_recent_header(self.rollup.id, number))
+
+    def _make_empty_block(self, header: Header | None) -> EvmBlock | None:
+        if header is None or header.transactions_root != EMPTY_LIST_ROOT:
             return None
         return EvmBlock(self.rollup.id, header.to_bytes(), ())
 
-    def _get_retained_state(self, number: int) -> StateTree | None:
-        is_in_genesis = number == 0 and self.genesis.predecessor is None
-        return self._genesis_state if is_in_genesis else self.backend.get_state(self.rollup.id, number)
+    def _is_in_genesis(self, number: int) -> bool:
+        return number == 0 and self.genesis.predecessor is None
+
+    async def _read_state(self, number: int) -> StateTree | None:
+        if self._is_in_genesis(number):
+            return self._genesis_state
+        return await self.backend.read_state(self.rollup.id, number)
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
@@ -107,6 +124,6 @@ class Chain:
         number = self.resolve_number(block)
         if number > self.head.number:
             raise make_error("header not found")
-        if (state := self._get_retained_state(number)) is None:
-            raise make_error(f"historical state of block {number} is not available; only recent states are kept")
+        if (state := await self._read_state(number)) is None:
+            raise make_missing_state_error(number)
         return state

@@ -11,6 +11,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import Log, compute_bloom_bits
 
 MAX_BLOCK_RANGE = 100_000
+"""Limit on the blocks with logs that one query spans."""
 MAX_RESULT_BYTES = 4 << 20
 """The estimated size of the JSON at which a search stops. It is about 6,000 token transfers."""
 MAX_BLOOM_ALTERNATIVES = 128
@@ -78,10 +79,14 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
         raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
     if last > chain.head.number:
         raise DecodeError("$.filter.toBlock", f"block range extends beyond current head block {chain.head.number}")
-    if last - first >= MAX_BLOCK_RANGE:
+    numbers, count_blocks = range(first, last + 1), chain.backend.count_blocks_with_logs
+    if (
+        len(numbers) > MAX_BLOCK_RANGE
+        and await count_blocks(chain.rollup.id, numbers, MAX_BLOCK_RANGE + 1) > MAX_BLOCK_RANGE
+    ):
         message = f"exceed maximum block range: {MAX_BLOCK_RANGE}"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
-    found, end = await search_logs(chain, matcher, range(first, last + 1))
+    found, end = await search_logs(chain, matcher, numbers)
     if end <= last:
         message = f"query returned more than {len(found) - 1} results; try the block range [{first:#x}, {end - 1:#x}]"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "results"})

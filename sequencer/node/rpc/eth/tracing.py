@@ -16,7 +16,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId
 from sequencer.node.rpc.eth.calls import CallState
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_state_error
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock
@@ -69,8 +69,8 @@ class Recorder:
         if not block.transactions:
             return []
         number = block.header.number
-        if (inputs := self._chain.backend.get_inputs(self._chain.rollup.id, number)) is None:
-            raise make_error(f"historical state of block {number - 1} is not available; only recent blocks have traces")
+        if (inputs := await self._chain.backend.read_inputs(self._chain.rollup.id, number)) is None:
+            raise make_missing_state_error(number - 1)
         replay, traces = Replay(self._chain.make_vm(await self._chain.get_state(number - 1)), block, inputs), []
         for _ in range(only or 0):
             await run_sliced(replay.run_next())

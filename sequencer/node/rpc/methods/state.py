@@ -20,7 +20,7 @@ async def get_state(call: CallContext, params: StateParams) -> StateResponse:
     """Return the value of a key at the end of a height, by default the latest."""
     rollup = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
     height = await _choose_height(call, params.height)
-    reading = call.backend.get_executed_state(rollup).read_state(height, rollup, params.key)
+    reading = await call.backend.read_state(height, rollup, params.key)
     is_resolved = reading.resolved_height == reading.height
     return StateResponse(reading.height, reading.resolved_height, is_resolved, state_value_to_json(reading.value))
 
@@ -43,7 +43,7 @@ async def get_entries(call: CallContext, params: EntriesParams) -> EntriesRespon
     namespace = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
     _require_devnet(call)
     height = await _choose_height(call, params.height)
-    listing = call.backend.get_executed_state(namespace).list_entries(height, namespace, params.prefix or "")
+    listing = await call.backend.list_entries(height, namespace, params.prefix or "")
     entries = [(key, value) for key, value in listing.entries if key > (params.after or "")]
     page = tuple((key, state_value_to_json(value)) for key, value in entries[:MAX_ENTRIES_PER_QUERY])
     last_key = page[-1][0] if len(page) < len(entries) else None

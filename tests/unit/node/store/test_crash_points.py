@@ -51,7 +51,7 @@ pytestmark = pytest.mark.slow
 HEIGHTS = 40
 CRASH_STRIDE = 43
 """The number of steps between crash points, which gives about 20 crashes of each kind."""
-OPTIONS = {"retain_heights": 15, "max_segment_bytes": 2_000}
+OPTIONS: dict[str, Any] = {"retain_heights": 15, "retain_empty_heights": 0, "max_segment_bytes": 2_000}
 
 
 class Killed(BaseException):

@@ -351,10 +351,23 @@ def test_R2_state_sync_starts_when_the_only_peer_has_pruned_the_next_block() -> 
     assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
 
 
-def test_R2_pruning_reports_expire_when_the_next_block_is_delivered() -> None:
+def test_R2_pruning_reports_expire_when_the_pruned_blocks_are_delivered() -> None:
     sync = make_sync(60)
     report_pruned(sync, 1)
-    assert get_need(sync, delivered=1) is SnapshotNeed.NONE
+    assert [get_need(sync, delivered) for delivered in (48, 49)] == [SnapshotNeed.BLOCKS_PRUNED, SnapshotNeed.NONE]
+
+
+@pytest.mark.parametrize("is_continuous", [False, True])
+def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_have_it(is_continuous: bool) -> None:
+    sync = make_sync(60, 60, 60)
+    sync.set_continuous(is_continuous, (1, 2, 3))
+    report_pruned(sync, 1, 2)
+    for peer in (1, 2):
+        sync.on_peer_height(peer, 60)
+    assert [poll(sync, delivered=step, now_ms=20_000 * step) for step in (1, 2, 3)] == [3, 3, 3]
+    assert (sync.lacks_source(3), poll(sync, delivered=49, now_ms=80_000)) == (False, 1)
+    sync.on_disconnected(3)
+    assert sync.lacks_source(3)
 
 
 def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> None:

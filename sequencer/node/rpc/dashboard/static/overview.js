@@ -15,7 +15,7 @@ export function renderOverview(chain, error) {
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
   const none = () => html("p", { class: "note" }, "The latest blocks have none.");
-  render("node", `${network} · ${name} (${role})`);
+  render("node", `${network} · ${name} (${role}${chain.status.archive_first_height === null ? "" : ", archive"})`);
   render("figures", makeFigures(chain));
   render("blocks", drawBlocks(chain, widthOf("blocks")));
   render("votes", drawVotes(chain, widthOf("votes")));

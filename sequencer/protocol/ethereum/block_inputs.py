@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
-from sequencer.vm.evm.mailbox import Messages
+import msgspec
+
+Messages: TypeAlias = Mapping[bytes, tuple[int, bytes]]
+"""The sending leg and the payload of each mailbox message, by key."""
 
 ENTRY_BYTES = 256
 """About the memory of one entry in `BlockInputs`, without a message's payload."""
+_Encoded: TypeAlias = tuple[dict[int, list[tuple[bytes, bytes]]], dict[bytes, Messages], dict[bytes, bool]]
 
 
 @dataclass(slots=True)
 class BlockInputs:
-    """The node records these while it executes a block, so that it can replay the block. They are not stored."""
+    """The node records these while it executes a block, so that it can replay the block. Only archives store them."""
 
     deposits: dict[int, list[tuple[bytes, int]]] = field(default_factory=dict)
     """The recipient and the wei of each L1 deposit, by the number of transactions that preceded it (B5)."""
@@ -20,6 +26,18 @@ class BlockInputs:
     """The messages that a leg could take, by its hash (A35)."""
     aborted: dict[bytes, bool] = field(default_factory=dict)
     """For each transaction that was only charged, by its hash, whether it had run before that (A32)."""
+
+    def to_bytes(self) -> bytes:
+        """Return a local encoding, which is not canonical."""
+        deposits = {index: [(to, wei.to_bytes(32)) for to, wei in each] for index, each in self.deposits.items()}
+        return msgspec.msgpack.encode((deposits, self.messages, self.aborted))
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> BlockInputs:
+        """Decode the result of `to_bytes`, or raise `msgspec.DecodeError`."""
+        encoded, messages, aborted = msgspec.msgpack.decode(data, type=_Encoded)
+        deposits = {index: [(to, int.from_bytes(wei)) for to, wei in each] for index, each in encoded.items()}
+        return cls(deposits, messages, aborted)
 
     def measure(self) -> int:
         """Return an upper estimate of the memory in bytes."""

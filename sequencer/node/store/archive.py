@@ -1,0 +1,240 @@
+"""The history of the system state and of the embedded rollups, which an archive node keeps in SQLite.
+
+The table `entries` has a row for each height at which a key changed, so the newest row at or below a height holds the
+key's value. A *period* is a run of archived heights, whose first height has a row for every key. An archive has one
+period, unless the node could not replay some heights.
+
+States wait in a bounded backlog and are written in one transaction per flush, so the database always ends at a whole
+height. `NodeStore` flushes before it saves a snapshot. The replay after a restart therefore restores what a crash lost.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections import deque
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from itertools import chain, islice
+from pathlib import Path
+from typing import Any, NoReturn
+
+import msgspec
+
+from sequencer.node.store.disk import Durability
+from sequencer.protocol.errors import InvariantViolation, StoreError
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.host.executed_states import ExecutedStates
+from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
+from sequencer.protocol.state.state_tree import StateEntry, StateTree, Writes, iterate_changes
+
+ARCHIVE_FILE = "archive.sqlite"
+SCHEMA_VERSION = 1
+MAX_BACKLOG_HEIGHTS = 1_024
+MAX_BACKLOG_BYTES = 32 << 20
+"""Beyond either limit, the thread that adds a height flushes the backlog itself."""
+ROWS_PER_INSERT = 200
+"""Rows are inserted together, because `executemany` would compete for the GIL after each."""
+
+_SCHEMA = """
+CREATE TABLE periods (first INTEGER PRIMARY KEY, last INTEGER NOT NULL, chain_id BLOB NOT NULL, digest BLOB NOT NULL);
+CREATE TABLE entries (
+    namespace INTEGER, key TEXT, height INTEGER, value BLOB, PRIMARY KEY (namespace, key, height)) WITHOUT ROWID;
+CREATE TABLE unresolved (
+    height INTEGER, namespace INTEGER, resolved_height INTEGER NOT NULL, PRIMARY KEY (height, namespace)) WITHOUT ROWID;
+CREATE TABLE evm_blocks (
+    rollup INTEGER, number INTEGER, height INTEGER NOT NULL, inputs BLOB, PRIMARY KEY (rollup, number)) WITHOUT ROWID;
+"""
+_READ_ENTRY = """
+SELECT value FROM entries WHERE namespace = ? AND key = ? AND height BETWEEN ? AND ? ORDER BY height DESC LIMIT 1
+"""
+_LIST_ENTRIES = """
+SELECT key, value, MAX(height) FROM entries
+WHERE namespace = :namespace AND key >= :prefix AND key < :prefix || char(127) AND height BETWEEN :first AND :height
+GROUP BY key ORDER BY key
+"""
+"""SQLite takes `value` from the row with the greatest height. Keys are printable ASCII."""
+_REMEDY = f"to rebuild it from the blocks, stop the node and delete {ARCHIVE_FILE}*"
+_encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
+
+
+@contextmanager
+def _wrap_errors(action: str) -> Iterator[None]:
+    try:
+        yield
+    except (sqlite3.Error, msgspec.DecodeError) as error:
+        message = f"cannot {action} {ARCHIVE_FILE}: {error}; if it is damaged, {_REMEDY}"
+        raise StoreError(message, check=f"archive.{action}") from error
+
+
+class ArchivedState(StateTree):
+    """A namespace's state after an archived height. It reads keys from disk, and has neither a root nor proofs."""
+
+    __slots__ = ("_archive", "_first", "_namespace", "height", "resolved_height")
+
+    def __init__(self, archive: Archive, namespace: RollupId, heights: range, resolved_height: Height) -> None:
+        """`heights` runs from the start of a period to the state's own height."""
+        self._archive, self._namespace, self._first, self.height = archive, namespace, heights[0], heights[-1]
+        self.resolved_height = resolved_height
+        """The greatest height up to which all items of the namespace were decided at that point (A11)."""
+
+    def get(self, key: str) -> StateValue | None:
+        rows = self._archive.query(_READ_ENTRY, self._namespace, key, self._first, self.height)
+        with _wrap_errors("read"):
+            value: StateValue | None = _decode(rows[0][0]) if rows and rows[0][0] else None
+        return value
+
+    def list_entries(self, prefix: str) -> tuple[StateEntry, ...]:
+        """Return the entries whose keys start with `prefix`, in order. This scans their whole history."""
+        parameters = {"namespace": self._namespace, "prefix": prefix, "first": self._first, "height": self.height}
+        with _wrap_errors("read"), closing(self._archive.connect()) as db:
+            return tuple((key, _decode(value)) for key, value, _ in db.execute(_LIST_ENTRIES, parameters) if value)
+
+    def update(self, writes: Writes) -> NoReturn:
+        raise InvariantViolation("an archived state is read-only")
+
+
+class Archive:
+    """One thread at a time may call `add`. Any thread may flush and read meanwhile."""
+
+    def __init__(self, home: Path, durability: Durability) -> None:
+        self._path = (home / ARCHIVE_FILE).absolute()
+        self._write_lock, self._read_lock = threading.Lock(), threading.Lock()
+        self._backlog: deque[ExecutedStates] = deque()
+        self._previous: ExecutedStates | None = None
+        """The states at the last archived height, once the node has reached them in this run."""
+        self._added_bytes = self._flushed_bytes = 0
+        self._added: ExecutedStates | None = None
+        with _wrap_errors("open"), ExitStack() as opened:
+            self._db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+            opened.callback(self._db.close)
+            self._db.execute("PRAGMA journal_mode = WAL")
+            self._db.execute(f"PRAGMA journal_size_limit = {MAX_BACKLOG_BYTES}")
+            self._db.execute(f"PRAGMA synchronous = {'FULL' if durability is Durability.FSYNC else 'NORMAL'}")
+            self._db.execute("PRAGMA fullfsync = ON")
+            (version,) = self._db.execute("PRAGMA user_version").fetchone()
+            if version == 0:
+                self._db.executescript(f"BEGIN; {_SCHEMA} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
+            elif version != SCHEMA_VERSION:
+                message = f"{ARCHIVE_FILE} was written by another version of sequencer; {_REMEDY}"
+                raise StoreError(message, check="archive.format")
+            self._reader = opened.enter_context(closing(self.connect()))
+            newest = self._db.execute("SELECT * FROM periods ORDER BY first DESC LIMIT 1").fetchone()
+            self._opened = opened.pop_all()
+        self.heights = range(0) if newest is None else range(newest[0], newest[1] + 1)
+        """The newest period, without the backlog."""
+        self._chain_id: Digest | None = newest and newest[2]
+        self._digest: Digest | None = newest and newest[3]
+        """That of the commitment at the last archived height."""
+
+    def add(self, states: ExecutedStates) -> None:
+        """Queue the states after a height. Heights must ascend, and those that are already archived are skipped.
+
+        Raises:
+            StoreError: The archive belongs to another chain, or the backlog could not be written.
+        """
+        commitment, earlier, self._added = states.commitment, self._added, states
+        is_last = commitment.height == self.heights.stop - 1
+        if self._chain_id not in (None, commitment.chain_id) or (is_last and commitment.digest != self._digest):
+            raise StoreError(f"{ARCHIVE_FILE} does not match this node's blocks; {_REMEDY}", check="archive.mismatch")
+        if commitment.height < self.heights.stop:
+            self._previous = states if is_last else None
+            return
+        self._added_bytes += 0 if earlier is None else _sum_replaced_bytes(states) - _sum_replaced_bytes(earlier)
+        self._backlog.append(states)
+        if len(self._backlog) > MAX_BACKLOG_HEIGHTS or self._added_bytes - self._flushed_bytes > MAX_BACKLOG_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        """Write the backlog durably and atomically, or raise `StoreError`."""
+        with self._write_lock:
+            added_bytes, backlog = self._added_bytes, self._backlog.copy()
+            if not backlog:
+                return
+            previous, first = self._previous, self.heights.start
+            with _wrap_errors("write"), self._db:
+                self._db.execute("BEGIN IMMEDIATE")
+                for states in backlog:
+                    commitment = states.commitment
+                    if previous is None or previous.commitment.height + 1 != commitment.height:
+                        previous, first = None, commitment.height
+                    self._write(previous, states)
+                    period = first, commitment.height, commitment.chain_id, commitment.digest
+                    self._db.execute("INSERT OR REPLACE INTO periods VALUES (?, ?, ?, ?)", period)
+                    previous = states
+            self._previous, self._digest, self._flushed_bytes = previous, commitment.digest, added_bytes
+            self.heights = range(first, commitment.height + 1)
+            for _ in backlog:
+                self._backlog.popleft()
+
+    def _write(self, previous: ExecutedStates | None, states: ExecutedStates) -> None:
+        height = states.commitment.height
+        changes = (
+            (namespace, key, height, None if value is None else _encode(value))
+            for namespace, state in states.states.items()
+            for key, value in iterate_changes(previous.states[namespace] if previous else StateTree(), state)
+        )
+        self._insert("entries", changes)
+        unresolved = (each for each in states.entries if each.resolved_height < height)
+        self._insert("unresolved", ((height, each.namespace, each.resolved_height) for each in unresolved))
+        for rollup, inputs in states.evm_inputs.items():
+            if previous is None or previous.states[rollup].root != states.states[rollup].root:
+                encoded = None if previous is None or inputs is None else inputs.to_bytes()
+                self._insert("evm_blocks", [(rollup, read_head(states.states[rollup]).number, height, encoded)])
+
+    def _insert(self, table: str, rows: Iterable[tuple[object, ...]]) -> None:
+        remaining = iter(rows)
+        while part := list(islice(remaining, ROWS_PER_INSERT)):
+            values = ",".join([f"({','.join('?' * len(part[0]))})"] * len(part))
+            self._db.execute(f"INSERT OR IGNORE INTO {table} VALUES {values}", list(chain.from_iterable(part)))
+
+    def get_state(self, namespace: RollupId, height: Height) -> ArchivedState | None:
+        """Return the system state or an embedded rollup's state after a height, or None if that is not archived."""
+        if height >= self.heights.stop:
+            self.flush()
+        if height >= self.heights.stop:
+            return None
+        periods = self.query("SELECT first FROM periods WHERE ? BETWEEN first AND last", height)
+        if not periods:
+            return None
+        rows = self.query(
+            "SELECT resolved_height FROM unresolved WHERE height = ? AND namespace = ?", height, namespace
+        )
+        return ArchivedState(self, namespace, range(periods[0][0], height + 1), rows[0][0] if rows else height)
+
+    def get_evm_state(self, rollup: RollupId, number: int) -> ArchivedState | None:
+        """Return an EVM rollup's state after one of its blocks, or None if that is not archived."""
+        row = self._find_evm_block(rollup, number)
+        return None if row is None else self.get_state(rollup, row[0])
+
+    def get_evm_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
+        """Return the inputs of an EVM block, or None unless the states before and after it are archived."""
+        row = self._find_evm_block(rollup, number)
+        with _wrap_errors("read"):
+            return None if row is None or row[1] is None else BlockInputs.from_bytes(row[1])
+
+    def _find_evm_block(self, rollup: RollupId, number: int) -> tuple[Any, ...] | None:
+        query = "SELECT height, inputs FROM evm_blocks WHERE rollup = ? AND number = ?"
+        if not (rows := self.query(query, rollup, number)):
+            self.flush()
+            rows = self.query(query, rollup, number)
+        return rows[0] if rows else None
+
+    def query(self, query: str, *parameters: int | str) -> list[tuple[Any, ...]]:
+        """Run a query that takes only a few page reads, because the event loop shares its connection."""
+        with self._read_lock, _wrap_errors("read"):
+            return self._reader.execute(query, parameters).fetchall()
+
+    def connect(self) -> sqlite3.Connection:
+        """Open a read-only connection, which the caller must close."""
+        return sqlite3.connect(f"{self._path.as_uri()}?mode=ro", uri=True, check_same_thread=False)
+
+    def close(self) -> None:
+        """Close the database. The next start replays the backlog."""
+        with self._write_lock, self._read_lock:
+            self._opened.close()
+
+
+def _sum_replaced_bytes(states: ExecutedStates) -> int:
+    return sum(state.replaced_bytes for state in states.states.values())

@@ -1,0 +1,25 @@
+"""The states that the replica hands to the store of an archive node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from sequencer.protocol.chain.commitment import Commitment
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.items.leaves import ExecutionEntry
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.state.state_tree import StateTree
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutedStates:
+    """The immutable states after one height, as an archive node stores them."""
+
+    commitment: Commitment
+    entries: tuple[ExecutionEntry, ...]
+    """The execution entries of the namespaces in `states`."""
+    states: Mapping[RollupId, StateTree]
+    """The system state and the states of the embedded rollups."""
+    evm_inputs: Mapping[RollupId, BlockInputs | None]
+    """The inputs of each EVM rollup's latest block, or None if the engine has not executed that block."""
