@@ -1,4 +1,5 @@
-# Four validators on one machine. Their keys share a volume, so use this only for testing.
+# Four validators and Prometheus on one machine. The validators' keys share a volume, and the funded Ethereum account is
+# anvil's first, whose key is public. Use this only for testing.
 name: sequencer
 
 x-image: &image
@@ -23,8 +24,12 @@ services:
     entrypoint: [sh, -ec]
     command:
       - |
-        test -e net/genesis.bin || sequencer init --home net --validators a=a:21000,b=b:21000,c=c:21000,d=d:21000
-        for name in a b c d; do sequencer node config set --home net/$$name rpc.listen 0.0.0.0:21003; done
+        test -e net/genesis.bin || sequencer init --home net --validators a=a:21000,b=b:21000,c=c:21000,d=d:21000 \
+          --alloc 0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266
+        for name in a b c d; do
+          sequencer node config set --home net/$$name rpc.listen 0.0.0.0:21003
+          sequencer node config set --home net/$$name rpc.allowed_hosts "['$$name', 'host.docker.internal']"
+        done
   a:
     <<: *validator
     command: node --home net/a
@@ -38,6 +43,13 @@ services:
   d:
     <<: *validator
     command: node --home net/d
+  prometheus:
+    image: docker.io/prom/prometheus:v2.53.4
+    command: --config.file=/etc/prometheus/prometheus.yml --storage.tsdb.path=/prometheus
+    volumes:
+      - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
+    ports: ["127.0.0.1:9090:9090"]
 
 volumes:
   data:
