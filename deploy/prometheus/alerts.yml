@@ -9,6 +9,13 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not respond."
+      - alert: SequencerRestartedAfterFailure
+        expr: time() - sequencer_start_time_seconds{previous_stop!~"none|requested|configuration"} < 900
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has restarted after a stop with the cause {{ $labels.previous_stop }}."
       - alert: SequencerStoppedSigning
         expr: sequencer_health_problem{problem=~"alarm|not_signing|wrong_key|frozen"} == 1
         for: 0m
@@ -31,7 +38,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} was jailed for being offline; run sequencer stake unjail."
       - alert: SequencerNoProgress
-        expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled|stopped"} == 1
+        expr: sequencer_health_problem{problem=~"no_peers|no_quorum|stalled|last_epoch_ended"} == 1
         for: 1m
         labels:
           severity: critical

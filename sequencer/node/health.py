@@ -42,7 +42,7 @@ class Problem(enum.StrEnum):
     NO_QUORUM = enum.auto()
     STARTING = enum.auto()
     STALLED = enum.auto()
-    STOPPED = enum.auto()
+    LAST_EPOCH_ENDED = enum.auto()
     CATCHING_UP = enum.auto()
     EXECUTION_LAGGING = enum.auto()
     CERTIFICATES_LAGGING = enum.auto()
@@ -144,7 +144,7 @@ class HealthMonitor(Collector):
         is_due = trio.current_time() - past.time >= self._window
         if statistics.has_stopped:
             remedy = "stop the node and run `sequencer node export`, or remove the setting to resume"
-            yield Problem.STOPPED, f"epoch {statistics.epoch} has ended and is upgrade.last_epoch; {remedy}"
+            yield Problem.LAST_EPOCH_ENDED, f"epoch {statistics.epoch} has ended and is upgrade.last_epoch; {remedy}"
         elif is_due and stored <= past.stored:
             detail = f"; {statistics.sync_state}" if statistics.sync_state else ""
             yield Problem.STALLED, f"no new block for more than {self._window:g} s{detail}"

@@ -50,12 +50,12 @@ from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.seat import SeatChecker
+from sequencer.node.stop_record import StopRecord
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import InvariantViolation, StoreError
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -103,6 +103,8 @@ class NodeHooks:
     """Returns the state machine to run in place of the replica. It may register metrics."""
     transform_votes: VoteTransform | None = None
     """Changes an executor's votes before they are gossiped."""
+    describe_stop: Callable[[], str] = lambda: "the node's task was cancelled"
+    """Says who has asked the node to stop."""
 
 
 PRODUCTION_HOOKS = NodeHooks()
@@ -135,21 +137,13 @@ async def run_node(
         if home.config.validator.record_wire:
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
             recorder = WireRecorder(wire_log)
-        try:
+        stops, registry = StopRecord(home.path, log), CollectorRegistry()
+        registry.register(stops)
+        with stops.record(hooks.describe_stop):
             replica = await _load_replica(home, store)
             network_config = make_network_config(home, replica.membership.validators)
             network = hooks.make_network(replace(network_config, log_warning=log.warning))
-            await _run_services(home, rpc, store, replica, network, log, recorder, hooks, task_status)
-        except* (StoreError, InvariantViolation) as failures:
-            log.error("stopped", reason=str(unwrap_exception_group(failures)))
-            raise
-
-
-def unwrap_exception_group(error: BaseException) -> BaseException:
-    """Return the first exception inside any nested exception groups."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error
+            await _run_services(home, rpc, store, replica, network, log, recorder, registry, hooks, task_status)
 
 
 def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
@@ -231,6 +225,7 @@ async def _run_services(
     network: Network,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
+    registry: CollectorRegistry,
     hooks: NodeHooks,
     task_status: TaskStatus[NodeAddresses],
 ) -> None:
@@ -250,7 +245,6 @@ async def _run_services(
         log=log,
         recorder=recorder,
     )
-    registry = CollectorRegistry()
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(

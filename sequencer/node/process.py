@@ -9,22 +9,19 @@ import gc
 import os
 import sys
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from importlib import import_module
 from itertools import count
+from signal import Signals
 
 import trio
 from prometheus_client import disable_created_metrics
 
 from sequencer.node.home.home import Home
-from sequencer.node.node import (
-    PRODUCTION_HOOKS,
-    NodeAddresses,
-    NodeHooks,
-    run_node,
-    unwrap_exception_group,
-)
+from sequencer.node.node import PRODUCTION_HOOKS, NodeAddresses, NodeHooks, run_node
 from sequencer.node.signals import list_stop_signals
+from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError
 
 GC_THRESHOLDS = (10_000, 10, 1_000)
@@ -59,26 +56,32 @@ def run_process(
     disable_created_metrics()  # type: ignore[no-untyped-call]  # omits a `_created` series per counter
     gc.set_threshold(*GC_THRESHOLDS)
     sys.setswitchinterval(GIL_SWITCH_SECONDS)
-    run = partial(run_node, home, hooks)
+    received: list[str] = []
+
+    def describe_stop() -> str:
+        return f"received {received[0]}" if received else "standard input was closed"
+
+    run = partial(run_node, home, replace(hooks, describe_stop=describe_stop))
     try:
-        trio.run(_run, run, announce, (on_input or (lambda data: None)) if is_stdin_watched else None)
+        trio.run(_run, run, announce, received, (on_input or (lambda data: None)) if is_stdin_watched else None)
     except* (StoreError, InvariantViolation) as failures:
-        print(f"sequencer: {home.config.name} stopped: {unwrap_exception_group(failures)}", file=sys.stderr, flush=True)
-        return_code = 1
+        reason, return_code = str(unwrap_exception_group(failures)), 1
     else:
-        return_code = 0
+        reason, return_code = describe_stop(), 0
+    print(f"sequencer: {home.config.name} stopped: {reason}", file=sys.stderr, flush=True)
     return return_code
 
 
 async def _run(
     run: Callable[..., Awaitable[None]],
     announce: Callable[[NodeAddresses], None],
+    received: list[str],
     on_input: Callable[[bytes], None] | None,
 ) -> None:
     # The signal handler runs in the outer nursery so that it stays active while the node shuts down.
     async with trio.open_nursery() as signals:
         async with trio.open_nursery() as nursery:
-            await signals.start(_stop_on_signal, nursery.cancel_scope)
+            await signals.start(_stop_on_signal, nursery.cancel_scope, received)
             if on_input is not None:
                 nursery.start_soon(stop_on_closed_stdin, nursery.cancel_scope, on_input)
             addresses = await nursery.start(run)
@@ -99,11 +102,15 @@ async def collect_garbage(collect: Callable[[int], object] = gc.collect) -> None
         collect(1 if tick % GC_INTERVALS_PER_FULL_COLLECTION else 2)
 
 
-async def _stop_on_signal(scope: trio.CancelScope, task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED) -> None:  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
-    """Cancel `scope` at the first stop signal, and exit immediately at the second."""
+async def _stop_on_signal(
+    scope: trio.CancelScope,
+    received: list[str],
+    task_status: trio.TaskStatus = trio.TASK_STATUS_IGNORED,  # type: ignore[name-defined]  # libp2p installs outdated trio stubs.
+) -> None:
+    """Cancel `scope` at the first stop signal and add its name to `received`. Exit immediately at the second."""
     with trio.open_signal_receiver(*list_stop_signals()) as signals:
         task_status.started()
-        await anext(signals)
+        received.append(Signals(await anext(signals)).name)
         scope.cancel()
         await anext(signals)
         os._exit(1)

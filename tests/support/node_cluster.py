@@ -18,7 +18,8 @@ from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import Home, NodeKeys, read_home, write_home
 from sequencer.node.logs import EVENT_LOG_FILE
-from sequencer.node.node import NetworkFactory, NodeAddresses, NodeHooks, run_node, unwrap_exception_group
+from sequencer.node.node import NetworkFactory, NodeAddresses, NodeHooks, run_node
+from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.node.store.disk import SyncFile, sync_data
 from sequencer.node.store.vote_log import read_records
 from sequencer.protocol.errors import InvariantViolation, StoreError

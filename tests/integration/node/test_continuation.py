@@ -57,7 +57,7 @@ async def wait_for_stop(cluster: NodeCluster, *names: str) -> None:
     with trio.fail_after(120):
         for name in names:
             async with cluster.nodes[name].client as client:
-                while "stopped" not in (await client.get_status()).problems:
+                while "last_epoch_ended" not in (await client.get_status()).problems:
                     await trio.lowlevel.checkpoint()
 
 

@@ -20,6 +20,8 @@ from sequencer.testing.devnet.ports import find_free_addresses
 
 pytestmark = pytest.mark.slow
 
+STDIN_CLOSED = b"sequencer: val0 stopped: standard input was closed\n"
+
 
 @pytest.fixture
 def home(tmp_path: Path) -> Path:
@@ -62,13 +64,15 @@ def start(home: Path, command: list[str] | None = None) -> subprocess.Popen[byte
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP], ids=lambda number: number.name)
-def test_stop_signal_exits_with_status_0_and_no_error_output(
-    process: subprocess.Popen[bytes], number: signal.Signals
+def test_stop_signal_exits_with_status_0_and_is_logged(
+    process: subprocess.Popen[bytes], number: signal.Signals, home: Path
 ) -> None:
     os.kill(process.pid, number)
     assert process.wait(30) == 0
     assert process.stderr is not None
-    assert process.stderr.read() == b""
+    assert process.stderr.read().decode() == f"sequencer: val0 stopped: received {number.name}\n"
+    last = json.loads((home / "events.jsonl").read_text().splitlines()[-1])
+    assert (last["event"], last["cause"], last["reason"]) == ("stopped", "requested", f"received {number.name}")
 
 
 def test_node_started_with_nohup_survives_sighup_and_prints_its_stack_on_sigusr1(home: Path) -> None:
@@ -96,16 +100,16 @@ def test_signals_during_startup_have_their_usual_effect(home: Path, number: sign
 
 def test_watched_stdin_that_was_never_open_stops_the_node(home: Path) -> None:
     with start(home, ["sh", "-c", 'exec "$@" <&-', "sh", *make_command(home), "--stop-when-stdin-closes"]) as process:
-        assert (process.communicate(timeout=60)[1], process.returncode) == (b"", 0)
+        assert (process.communicate(timeout=60)[1], process.returncode) == (STDIN_CLOSED, 0)
 
 
-def test_closed_stdin_exits_with_status_0_and_no_error_output(process: subprocess.Popen[bytes]) -> None:
+def test_closed_stdin_exits_with_status_0_and_says_so(process: subprocess.Popen[bytes]) -> None:
     """A node must not outlive a supervisor that was killed."""
     assert process.stdin is not None
     process.stdin.close()
     assert process.wait(30) == 0
     assert process.stderr is not None
-    assert process.stderr.read() == b""
+    assert process.stderr.read() == STDIN_CLOSED
 
 
 def test_second_process_on_the_same_home_exits_2_and_names_the_first(

@@ -15,7 +15,8 @@ from sequencer.cli.main import main
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import ConfigError, parse_config, render_config
 from sequencer.node.home.home import HomeError, change_setting, read_config, read_home
-from sequencer.node.node import run_node, unwrap_exception_group
+from sequencer.node.node import run_node
+from sequencer.node.stop_record import unwrap_exception_group
 from tests.support.node_cluster import NodeCluster
 
 

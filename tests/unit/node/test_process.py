@@ -27,7 +27,7 @@ async def test_first_signal_after_stdin_closes_does_not_force_an_exit(
     exits: list[int] = []
     monkeypatch.setattr(os, "_exit", exits.append)
     scope = trio.CancelScope()
-    await nursery.start(_stop_on_signal, scope)
+    await nursery.start(_stop_on_signal, scope, [])
     scope.cancel()
     os.kill(os.getpid(), signal.SIGTERM)
     await wait_all_tasks_blocked(0.05)
@@ -56,7 +56,7 @@ async def test_second_signal_forces_an_exit_while_shutdown_hangs(monkeypatch: py
                 os.kill(os.getpid(), signal.SIGTERM)
                 await wait_until(lambda: exits == [1])
 
-    await _run(hang_on_shutdown, print, on_input=None)
+    await _run(hang_on_shutdown, print, [], on_input=None)
 
 
 async def test_young_collections_are_followed_by_a_full_one(autojump_clock: MockClock) -> None:

@@ -1,0 +1,95 @@
+"""Record why a node stops, and report at its next start how the previous run ended.
+
+A process that is killed or loses power cannot record anything. A file in the home therefore holds `unclean` while the
+node runs, and the real cause afterwards.
+"""
+
+from __future__ import annotations
+
+import enum
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import trio
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
+
+STOP_FILE = "last_stop"
+
+
+class StopCause(enum.StrEnum):
+    """Why a run has ended."""
+
+    REQUESTED = enum.auto()
+    """A signal, or the end of a watched standard input."""
+    CONFIGURATION = enum.auto()
+    DISK = enum.auto()
+    INVARIANT = enum.auto()
+    CRASH = enum.auto()
+    """An unexpected exception, which is a bug."""
+    UNCLEAN = enum.auto()
+    """The process was killed, the machine failed, or the disk refused the record."""
+
+
+_CAUSES = (
+    (StoreError, StopCause.DISK),
+    (InvariantViolation, StopCause.INVARIANT),
+    (LocalError, StopCause.CONFIGURATION),
+)
+
+
+class StopRecord(Collector):
+    """The end of the previous run in a locked home, and the means to record that of this one."""
+
+    def __init__(self, home: Path, log: FilteringBoundLogger) -> None:
+        self._path, self._log, self._started = home / STOP_FILE, log, time.time()
+        self.previous: StopCause | None = None
+        """None at a node's first start."""
+        with suppress(FileNotFoundError):
+            text = self._path.read_text(errors="replace").strip()
+            self.previous = next((cause for cause in StopCause if cause == text), StopCause.UNCLEAN)
+
+    @contextmanager
+    def record(self, describe_request: Callable[[], str]) -> Iterator[None]:
+        """Log the cause with which the block ends. `describe_request` explains a cancellation."""
+        if self.previous is StopCause.UNCLEAN:
+            remedy = "look for an out-of-memory kill or a reboot in the system's log"
+            self._log.warning("unclean_stop", reason="the previous run ended without recording why", remedy=remedy)
+        self._write(StopCause.UNCLEAN)
+        try:
+            yield
+        except BaseException as raised:
+            failures = BaseExceptionGroup("", [raised]).split(trio.Cancelled)[1]
+            if failures is None:
+                cause = StopCause.REQUESTED
+                self._log.info("stopped", cause=cause.value, reason=describe_request())
+            else:
+                error = unwrap_exception_group(failures)
+                cause = next((cause for kind, cause in _CAUSES if isinstance(error, kind)), StopCause.CRASH)
+                self._log.error(
+                    "stopped", cause=cause.value, reason=repr(error) if cause is StopCause.CRASH else str(error)
+                )
+            self._write(cause)
+            raise
+
+    def _write(self, cause: StopCause) -> None:
+        with suppress(OSError):  # If the disk has failed, the store reports it.
+            self._path.write_text(f"{cause}\n")
+
+    def collect(self) -> Iterator[Metric]:
+        help_text = "The Unix time at which the node started, with the cause of its previous stop."
+        family = GaugeMetricFamily("sequencer_start_time_seconds", help_text, labels=["previous_stop"])
+        family.add_metric([self.previous or "none"], self._started)
+        yield family
+
+
+def unwrap_exception_group(error: BaseException) -> BaseException:
+    """Return the first exception inside any nested exception groups."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error
