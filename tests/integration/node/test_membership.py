@@ -39,7 +39,6 @@ async def wait_until_serving(cluster: NodeCluster, observer: str, homes: Collect
             while True:
                 if keys <= {each["public_key"] for each in (await client.call("seq_validators", {}))["validators"]}:
                     return
-                await trio.sleep(0.05)
 
 
 async def replace_home(cluster: NodeCluster, name: str) -> Home:
@@ -117,7 +116,6 @@ async def wait_for_problem(cluster: NodeCluster, name: str, problem: str, is_pre
         while True:
             if (problem in await get_problems(cluster, name)) == is_present:
                 return
-            await trio.sleep(0.05)
 
 
 def has_logged(cluster: NodeCluster, name: str, problem: str) -> bool:
