@@ -16,6 +16,9 @@ import msgpack
 Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
 State = dict[str, str]
 """State entries in their JSON-RPC form."""
+ETHER, WEI_PER_GWEI = "eth", 10**9
+WITHDRAWALS_ADDRESS = f"{0xB0D3:040x}"
+"""The contract that holds the withdrawn ether of an EVM rollup. Its slot for a payee has the total in wei (B6)."""
 
 
 class Violation(NamedTuple):
@@ -52,7 +55,13 @@ class Chain:
     def __init__(self, height: int) -> None:
         self.height = height
         self.decisions: dict[str, Decision] = {}
+        self.repeated: set[str] = set()
+        """The ids that have committed more than once."""
         self._digests: dict[int, tuple[str, tuple[str, str]]] = {}
+
+    def get_commitment(self, height: int) -> str | None:
+        """Return the digest of the execution results at a height, if its block is indexed."""
+        return self._digests[height][1][1] if height in self._digests else None
 
     def add(self, node: str, block: Mapping[str, Any]) -> list[Violation]:
         """Index the next block, or compare an earlier one. A block that would leave a gap is ignored."""
@@ -66,9 +75,18 @@ class Chain:
             self._digests[height] = node, digests
             for outcome in block["outcomes"]:
                 decision = Decision(height, outcome["outcome"] == "COMMIT", outcome["reason"])
-                self.decisions.setdefault(outcome["id"], decision)
+                if self.decisions.setdefault(outcome["id"], decision) is not decision and decision.is_committed:
+                    self.repeated.add(outcome["id"])
             self.height = height
         return []
+
+
+class Deposits(NamedTuple):
+    """The gwei of the deposits that a network has executed, according to the L1."""
+
+    evm_rollups: Mapping[str, int]
+    elsewhere: int
+    """The deposits to all other rollups, and those with a bad destination."""
 
 
 @dataclass(slots=True)
@@ -88,6 +106,10 @@ class Sample:
     """The markers on each anvil rollup. Its state cannot be read by height, so they may be from a later block."""
     client_wei: dict[str, int] = field(default_factory=dict)
     """The balances of the checker's accounts on each anvil rollup, plus the fees that they have paid."""
+    deposits: Deposits | None = None
+    """None without an L1."""
+    unread_gwei: int = 0
+    """The reserves of ether of the plug-in rollups that the sample lacks."""
 
 
 def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:
@@ -120,7 +142,10 @@ def check_atomicity(
 
 
 def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Violation]:
-    """Check that the sample has the expected totals (A17, A20). A total that `expected` lacks is added to it."""
+    """Check that the sample has the expected totals (A17, A20). A total that `expected` lacks is added to it.
+
+    With an L1, ether must instead equal the deposits (B5). Withdrawn ether counts, because it stays in the state.
+    """
     totals = {"the fee token": sum_fees(sample.system)}
     for rollup, state in sample.evm_rollups.items():
         # An account is stored as a nonce of 8 bytes, a balance of 32 bytes and a code hash (A33).
@@ -129,10 +154,48 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
     totals |= {f"wei on {rollup}": wei for rollup, wei in sample.client_wei.items()}
     if sample.is_complete:
         totals |= sum_assets(sample.rollups.values())
+    if sample.deposits is not None:
+        deposited = {f"wei on {rollup}": gwei * WEI_PER_GWEI for rollup, gwei in sample.deposits.evm_rollups.items()}
+        if sample.is_complete:
+            totals[ETHER] = totals.get(ETHER, 0) + _sum_other_ether(sample)
+            deposited[ETHER] = sample.deposits.elsewhere
+        for name, amount in deposited.items():
+            if (total := totals.pop(name)) != amount:
+                detail = f"the supply of {name} is {total}, but {amount} were deposited"
+                yield Violation("conservation", sample.height, detail)
     for name, total in totals.items():
         if total != expected.setdefault(name, total):
             detail = f"the supply of {name} changed from {expected[name]} to {total}"
             yield Violation("conservation", sample.height, detail)
+
+
+def sum_withdrawals(sample: Sample) -> Counter[str]:
+    """Return the gwei ever withdrawn to each L1 address, which is in hex without a prefix (B6)."""
+    totals = _sum_withdrawn_keys([sample.system, *sample.rollups.values()])
+    for state in sample.evm_rollups.values():
+        for key, value in state.items():
+            if key.startswith(f"s/{WITHDRAWALS_ADDRESS}/"):
+                totals[key[-40:]] += int(value, 16) // WEI_PER_GWEI
+    return totals
+
+
+def _sum_withdrawn_keys(states: Iterable[State]) -> Counter[str]:
+    totals: Counter[str] = Counter()
+    for state in states:
+        totals.update({key[-40:]: int(value) for key, value in state.items() if key.startswith("withdrawn/")})
+    return totals
+
+
+def _sum_other_ether(sample: Sample) -> int:
+    """Return the gwei outside EVM rollups that `sum_assets` omits: withdrawals, and deposits that await a decision."""
+    admitted = {
+        key: value
+        for state in sample.rollups.values()
+        for key, value in state.items()
+        if key.startswith("outbox/") and key.replace("outbox", "inbox") in sample.system
+    }
+    waiting = int(sample.system.get(f"in_transit/{ETHER}", 0)) - sum_assets([admitted])[ETHER]
+    return _sum_withdrawn_keys([sample.system, *sample.rollups.values()]).total() + waiting + sample.unread_gwei
 
 
 def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str]:

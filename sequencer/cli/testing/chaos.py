@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import shutil
 import signal
 from pathlib import Path
 from typing import Annotated
@@ -19,18 +20,22 @@ MIN_MINUTES, MAX_MINUTES = 0.15, 120
 def chaos(
     minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
     seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
+    l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
     report: Annotated[Path | None, Option(metavar="FILE", help="Write an HTML report with plots.")] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Inject random faults into a new devnet under load.
 
-    The faults depend only on the seed. The command checks agreement, durability, atomicity, conservation and progress
-    after healing, and exits with 1 at the first violation.
+    The faults depend only on the seed. They include joins, departures and key rotations, and epochs last 10 s. The
+    command checks agreement, durability, atomicity, conservation and progress after healing, and exits with 1 at the
+    first violation.
     """
     if not MIN_MINUTES <= minutes <= MAX_MINUTES:
         raise CommandError(f"--minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}")
     if report is not None and (report.is_dir() or not report.parent.is_dir()):
         raise CommandError(f"--report {report}: name a file in an existing directory")
+    if l1 and shutil.which("anvil") is None:
+        raise CommandError("--l1: anvil is not on PATH; install it with `npm install -g @foundry-rs/anvil`")
 
     from sequencer.testing.chaos.html_report import render_report
     from sequencer.testing.chaos.runner import run_chaos
@@ -40,7 +45,7 @@ def chaos(
     # SIGTERM unwinds the stack like Ctrl-C, so that the devnet's directory is removed.
     previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        result = run_chaos(seed, minutes, print_diagnostic)
+        result = run_chaos(seed, minutes, print_diagnostic, l1)
     finally:
         signal.signal(signal.SIGTERM, previous)
     print_result(result.to_json(), as_json)

@@ -2,5 +2,6 @@
 
 `checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. For `sequencer chaos`, `runner`
 injects the faults of `schedule`, and `html_report` draws the result. `vote_audit` searches the nodes' files for
-equivocation.
+equivocation, and `committees` follows the validator set. With an L1, `bridge_workload` uses the bridge, and
+`settlement` compares the contract with the network.
 """

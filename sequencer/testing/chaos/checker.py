@@ -7,11 +7,18 @@ Example:
 
 The checker verifies five invariants on all honest nodes:
 
-- Agreement: they have the same block and execution result at every height, and none raises a safety alarm.
+- Agreement: they have the same block and execution result at every height, and the same committee in every epoch. None
+  raises a safety alarm or is slashed.
 - Durability: every bundle that an honest validator accepted is decided, although it is never sent again.
 - Atomicity: a bundle takes effect on all of its rollups if it commits, and otherwise on none.
-- Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant.
+- Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant. Stakes and
+  burned fees count towards them.
 - Progress: no node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
+  A light client that starts from the genesis can verify their receipts.
+
+With an L1, the supply of ether must equal the contract's deposits, and the contract must anchor the nodes' results and
+pay no more than was withdrawn. After healing, every inbox entry must run, every ended epoch must be anchored, and the
+checker's anchored withdrawals must be paid. Nodes that are added during the run are checked from the next wait on.
 
 Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
 anvil rollup, conservation covers only the checker's own accounts. A data rollup gets load but has no state to check. A
@@ -20,17 +27,27 @@ plug-in gets load only if it has the built-in `set` operation, and otherwise onl
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import Self
 
-from sequencer.protocol.ethereum.block import Header
+import trio
+
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
+from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk.client import Client
 from sequencer.testing.chaos.anvil_state import AnvilStateReader
+from sequencer.testing.chaos.bridge_workload import BridgeWorkload
+from sequencer.testing.chaos.committees import CommitteeHistory
+from sequencer.testing.chaos.settlement import SettlementAudit
+from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.chaos.workload import Workload
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.errors import DevnetError
@@ -42,13 +59,20 @@ from sequencer.testing.invariants import (
     Violation,
     check_atomicity,
     check_conservation,
+    sum_withdrawals,
 )
-from sequencer.testing.rpc import CallError, call
+from sequencer.testing.rpc import CALL_SECONDS, CallError, call, call_batch
 
 POLL_SECONDS = 0.2
 SAMPLE_SECONDS = 1.0
 BACKOFF_SECONDS = 0.5
 MAX_VIOLATIONS_PER_INVARIANT = 10
+MAX_SAMPLE_SECONDS = 10.0
+PAGE_BLOCKS = 25
+"""The blocks in one request, which a busy node must be able to serve before the call times out."""
+MAX_THREADS = 512
+VERIFIED_RECEIPTS = 16
+RECEIPT_SECONDS = 10.0
 
 
 class ViolationError(AssertionError):
@@ -62,7 +86,7 @@ class Checker:
     `ViolationError` if any failed.
 
     Args:
-        devnet: A running devnet. Nothing else may spend from the accounts that `Workload` uses.
+        devnet: A running devnet. Nothing else may spend from the accounts that `Workload` and `BridgeWorkload` use.
         rate: Bundles per second.
         byzantine: The nodes that get no load and whose answers are not checked. Those of `devnet.byzantine` are always
             among them.
@@ -79,6 +103,7 @@ class Checker:
         self.recovery_seconds = recovery_seconds
         self._devnet, self._rate = devnet, rate
         ready, byzantine = devnet.ready, {*byzantine, *devnet.byzantine}
+        self._byzantine = byzantine
         nodes = (*ready["validators"], *ready["executors"], *ready["full_nodes"])
         self._urls: dict[str, str] = {node["name"]: node["rpc"] for node in nodes if node["name"] not in byzantine}
         self._validators = [node["name"] for node in ready["validators"] if node["name"] in self._urls]
@@ -90,6 +115,18 @@ class Checker:
         self.workload = Workload(ready, url)
         self.chain = Chain(max(0, call(url, "seq_status")["height"] - 1))
         self._heights = dict.fromkeys(self._urls, self.chain.height)
+        self._first_height, self._epoch = self.chain.height, 0
+        self.committees = CommitteeHistory(self._urls)
+        genesis, l1 = self.workload.genesis, ready.get("l1")
+        self.settlement = SettlementAudit(genesis, l1["rpc"]) if l1 else None
+        self.bridge = BridgeWorkload(ready, genesis, list(self._urls.values())) if l1 and l1["pid"] else None
+        self._errors: dict[str, str] = {}
+        """Why the blocks of a node could not be read, which explains a lack of progress."""
+        self._is_pruned = False
+        """Whether a node has lacked some of the run's blocks."""
+        self._inbox_count = 0
+        self._withdrawn: list[tuple[int, int]] = []
+        """The height of each sample, and the gwei that `bridge` had withdrawn by then."""
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
@@ -98,7 +135,7 @@ class Checker:
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()
         self._draining, self._stopped = threading.Event(), threading.Event()
-        self._pool = ThreadPoolExecutor(len(self._urls) + len(self._validators) + 1, "checker")
+        self._pool = ThreadPoolExecutor(MAX_THREADS, "checker")
         self._tasks: list[Future[None]] = []
 
     def __enter__(self) -> Self:
@@ -111,6 +148,8 @@ class Checker:
             raise
         self._tasks += [self._pool.submit(self._send, node) for node in self._validators]
         self._tasks.append(self._pool.submit(self._sample))
+        if self.bridge is not None and self.bridge.rollups:
+            self._tasks.append(self._pool.submit(self.bridge.run, self._draining, self._stopped))
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, *exc_info: object) -> None:
@@ -134,7 +173,8 @@ class Checker:
     def inject(self, action: Callable[[], object]) -> None:
         """Call `action`, which may restart nodes, unless there has been a violation.
 
-        A node that has exited by itself or cannot restart is recorded as a violation of progress.
+        A node that has exited by itself or cannot restart is recorded as a violation of progress. So is a staking
+        transaction that does not commit, or a new node that does not catch up.
         """
         self._check_processes()
         if self.violations:
@@ -142,8 +182,10 @@ class Checker:
         try:
             action()
         except DevnetError as error:
-            if error.reason != "node_failed":
+            if error.reason not in ("node_failed", "staking_failed"):
                 raise
+            self._fail("progress", str(error))
+        except TimeoutError as error:
             self._fail("progress", str(error))
 
     def wait_for_commits(self, rollups: Collection[str] | None = None) -> None:
@@ -166,9 +208,54 @@ class Checker:
         self._require(find_missing, "no new bundle committed on")
 
     def wait_for_nodes(self) -> None:
-        """Wait until every honest node has a block that does not exist yet, or record a violation of progress."""
+        """Wait until every honest node has a block that does not exist yet, or record a violation of progress.
+
+        A node that is far behind, such as a new one, may take longer than `recovery_seconds` while it advances.
+        """
+
+        def find_nodes(height: int) -> list[str]:
+            behind = [node for node in self._urls if self._heights[node] <= height]
+            return [f"{node} ({self._errors.get(node, f'at height {self._heights[node]}')})" for node in behind]
+
         height = self.chain.height
-        self._require(lambda: [node for node in self._urls if self._heights[node] <= height], "no new block on")
+        while not self.violations and (lowest := min(self._heights.values())) <= height:
+            self._require(partial(find_nodes, lowest), "no new block on")
+
+    def wait_for_settlement(self) -> None:
+        """Wait until the L1's entries have run, and the epochs that have ended are anchored.
+
+        The checker's withdrawals in those epochs must be paid too. This does nothing without an L1 or after a freeze.
+        """
+        if (audit := self.settlement) is None:
+            return
+        count, epoch = len(audit.entries), self._epoch
+
+        def require(find_missing: Callable[[], list[str]], problem: str) -> None:
+            self._require(lambda: [] if audit.is_frozen else find_missing(), problem)
+
+        require(lambda: [f"entry {self._inbox_count}"] * (self._inbox_count < count), "the network did not execute")
+        require(lambda: audit.find_undecided(self.chain, count), "there was no receipt for")
+        require(lambda: [f"epoch {each}" for each in range(len(audit.checkpoints), epoch)], "the L1 did not anchor")
+        if (bridge := self.bridge) is not None:
+            due = max((gwei for height, gwei in self._withdrawn if height <= audit.anchored_height), default=0)
+
+            def find_unpaid() -> list[str]:
+                unpaid = due - audit.sum_payments(audit.anchored_height)[bridge.payee.hex()]
+                return [f"{unpaid} gwei (last error: {bridge.last_error or 'none'})"] * (unpaid > 0)
+
+            require(find_unpaid, "the contract did not pay")
+
+    def audit_votes(self, audit: VoteAudit) -> None:
+        """Add the vote logs of the honest validators to `audit`, and record its conflicts as violations."""
+        for validator in self._validators:
+            audit.read_vote_log(validator, self._devnet.get_home(validator))
+        for validator, kind, number in audit.find_equivocations():
+            self._fail("agreement", f"{validator} signed conflicting messages: {kind.name} {number}")
+
+    def count_events(self) -> dict[str, int]:
+        """Count the epochs crossed, the changes of the committee and, with an L1, the operations of the bridge."""
+        with self._lock:
+            return self.committees.count_changes() | (self.settlement.count_operations() if self.settlement else {})
 
     def count_outcomes(self) -> Counter[str]:
         """Count the bundles as "committed", "pending" or by the cause of their abort, such as "TIMEOUT"."""
@@ -183,8 +270,17 @@ class Checker:
         listing = self._devnet.control("fault_list")
         stopped = [fault["nodes"][0] for fault in listing["faults"] if fault["kind"] in ("kill", "disk_errors")]
         for node in listing["nodes"]:
+            if node["name"] not in self._urls and node["name"] not in self._byzantine:
+                self._add_node(node["name"], node["rpc"], node["role"] == "validator")
             if node["state"] == "dead" and node["name"] in self._urls and node["name"] not in stopped:
                 self._fail("progress", f"a node exited by itself. {self._devnet.describe(node['name'])}")
+
+    def _add_node(self, node: str, url: str, is_validator: bool) -> None:
+        self._heights[node], self._urls[node] = self._first_height, url
+        self._tasks.append(self._pool.submit(self._follow, node))
+        if is_validator:
+            self._validators.append(node)
+            self._tasks.append(self._pool.submit(self._send, node))
 
     def _check_recovery(self) -> None:
         self.heal()
@@ -196,6 +292,8 @@ class Checker:
                     self._fail("durability", f"{submission.accepted_by} accepted {bundle}, but it was never decided")
                 else:
                     self._fail("progress", f"no validator accepts {bundle}")
+        self.wait_for_settlement()
+        self._require(lambda: trio.run(self._find_unverified), "a light client could not verify the commit of")
         self.wait_for_nodes()
         # The turns rotate through the nodes, so these read the final state of every one.
         unread = list(range(max(map(len, [self._urls, *self._executors.values()]))))
@@ -205,6 +303,24 @@ class Checker:
             return [list(self._urls)[turn] for turn in unread]
 
         self._require(find_unread, "the state of some rollups was unreadable through")
+
+    async def _find_unverified(self) -> list[str]:
+        """Verify the receipts of bundles from all over the run, which different committees have certified."""
+        if self.violations:
+            return []
+        committed = [each for each in self.workload.submissions if each.decision and each.decision.is_committed]
+        async with Client(list(self._urls.values()), self.workload.genesis) as client:
+            for submission in committed[:: -(len(committed) // VERIFIED_RECEIPTS + 1)]:
+                bundle_id = submission.marker.bundle_id
+                try:
+                    if (await client.get_receipt(bytes.fromhex(bundle_id[2:]))).status == "unknown" and self._is_pruned:
+                        continue
+                    receipt = await client.wait_for_final(bytes.fromhex(bundle_id[2:]), RECEIPT_SECONDS)
+                except SequencerError as error:
+                    return [f"bundle {bundle_id} ({error})"]
+                if receipt.status is not Status.COMMIT:
+                    self._fail("agreement", f"bundle {bundle_id} committed, but its receipt says {receipt.reason}")
+        return []
 
     def _require(self, find_missing: Callable[[], list[str]], problem: str) -> None:
         if not self._wait(lambda: not find_missing()) and not self.violations and (missing := find_missing()):
@@ -254,24 +370,39 @@ class Checker:
                 delay = max(interval, BACKOFF_SECONDS)
 
     def _follow(self, node: str) -> None:
-        url = self._urls[node]
+        url, epoch = self._urls[node], None
         while not self._stopped.wait(POLL_SECONDS):
-            with contextlib.suppress(CallError):
+            try:
                 status = call(url, "seq_status")
                 if status["alarm"]:
                     self._fail("agreement", f"{node} raised an alarm: {status['alarm']}")
                 if status["observer_reason"]:  # The other validators would conceal this by making progress.
                     self._fail("progress", f"{node} has stopped signing: {status['observer_reason']}")
+                if status["epoch"] != epoch:
+                    self._check_committee(node, status["height"])
+                    epoch = status["epoch"]
+                self._is_pruned |= status["oldest_height"] > self._first_height + 1
                 # A node that has installed a snapshot lacks the blocks before it.
                 first = max(self._heights[node] + 1, status["oldest_height"])
                 if first > status["height"]:
+                    self._errors.pop(node, None)
                     continue
-                for block in call(url, "seq_getBlocks", **{"from": first})["blocks"]:
+                for block in call(url, "seq_getBlocks", **{"from": first, "until": first + PAGE_BLOCKS})["blocks"]:
                     with self._lock:
                         violations = self.chain.add(node, block)
+                        self._epoch = max(self._epoch, block["epoch"])
                         self._heights[node] = min(block["height"], self.chain.height)
                     self._report(violations)
                 self.workload.record(self.chain.decisions)
+                self._errors.pop(node, None)
+            except CallError as error:
+                self._errors[node] = str(error)
+
+    def _check_committee(self, node: str, height: int) -> None:
+        committee, stakes = call(self._urls[node], "seq_validators"), call(self._urls[node], "seq_getStakes")
+        with self._lock:
+            violations = [*self.committees.add_committee(node, height, committee), *self.committees.add_stakes(stakes)]
+        self._report(violations)
 
     def _sample(self) -> None:
         delay = SAMPLE_SECONDS
@@ -281,7 +412,7 @@ class Checker:
             started = time.monotonic()
             is_complete = self._check_state(turn)
             # The state grows, and scanning it must not become the dominant load in a long run.
-            delay = max(SAMPLE_SECONDS, 5 * (time.monotonic() - started) * is_complete)
+            delay = min(MAX_SAMPLE_SECONDS, max(SAMPLE_SECONDS, 5 * (time.monotonic() - started) * is_complete))
 
     def _check_state(self, turn: int) -> bool:
         """Check the state of the nodes whose turn it is, and return whether all rollups were readable."""
@@ -293,6 +424,11 @@ class Checker:
             markers = [submission.marker for submission in self.workload.submissions]
             self._report(check_atomicity(sample, markers, self.chain.decisions))
             self._report(check_conservation(sample, self._totals))
+            if self.settlement is not None:
+                self._report(self.settlement.check(sample, self.chain))
+                self._inbox_count = max(self._inbox_count, int(sample.system.get(INBOX_COUNT_KEY, 0)))
+            if self.bridge is not None:
+                self._withdrawn.append((sample.height, sum_withdrawals(sample)[self.bridge.payee.hex()]))
             self.samples += 1
             return sample.is_complete
 
@@ -303,6 +439,12 @@ class Checker:
         if not height:
             raise CallError(f"{node} has no block yet")
         sample = Sample(height, {}, self._read_state(node, "system", height))
+        if self.settlement is not None:
+            self.settlement.update()
+            sample.deposits = self.settlement.sum_deposits(sample.system)
+            read = (*self.workload.evm_rollups, *self.workload.native_rollups)
+            unread = [rollup.id for rollup in self.workload.genesis.rollups if rollup not in read]
+            sample.unread_gwei = sum(int(sample.system.get(f"reserve/{each}/{ETHER}", 0)) for each in unread)
         for rollup in self.workload.evm_rollups:
             state = sample.evm_rollups[rollup.name] = self._read_state(node, rollup.name, height)
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
@@ -340,10 +482,16 @@ class Checker:
 
     def _read_burned_wei(self, node: str, rollup: str, number: int) -> int:
         """Return the base fees of an EVM rollup's blocks up to `number`."""
-        totals = self._burned_wei[rollup]
+        totals, url = self._burned_wei[rollup], f"{self._urls[node]}/evm/{rollup}"
         while len(totals) <= number:
-            block = call(f"{self._urls[node]}/evm/{rollup}", "eth_getBlockByNumber", hex(len(totals)), False)
-            if block is None:
-                raise CallError(f"{node} lacks block {len(totals)} of {rollup}")
-            totals.append(totals[-1] + int(block["gasUsed"], 16) * int(block["baseFeePerGas"], 16))
+            queries = [[hex(each), False] for each in range(len(totals), number + 1)[:PAGE_BLOCKS]]
+            for response in call_batch(url, "eth_getBlockByNumber", queries, CALL_SECONDS):
+                if (block := response.get("result")) is None:
+                    raise CallError(f"{node} lacks block {len(totals)} of {rollup}")
+                base_fee = int(block["baseFeePerGas"], 16)
+                burned = int(block["gasUsed"], 16) * base_fee
+                if self.settlement is not None and base_fee > MIN_BASE_FEE:  # A forced transaction may pay less (B8).
+                    for each in call(url, "eth_getBlockReceipts", block["number"]):
+                        burned -= int(each["gasUsed"], 16) * max(0, base_fee - int(each["effectiveGasPrice"], 16))
+                totals.append(totals[-1] + burned)
         return totals[number]

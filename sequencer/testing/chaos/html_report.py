@@ -33,12 +33,14 @@ def render_report(result: ChaosResult) -> str:
     kinds = sorted({injection.fault.kind for injection in result.injections})
     outcomes = ", ".join(f"{count:,} {outcome}" for outcome, count in result.outcomes.most_common())
     faults = [(f"{start:.1f}", f"{end:.1f}", fault.kind, fault) for fault, start, end in result.injections]
+    l1 = " --l1" * result.has_l1
     parts = [
         '<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">',
         f"<title>{title}</title><style>{STYLE}</style><h1>{title}</h1>",
         f"<p>The run injected {len(faults)} faults of {len(kinds)} kinds in {result.seconds:.0f} s, and the chain",
         f"reached height {result.height:,}. Bundles by outcome or cause of abort: {escape(outcomes)}.</p>",
-        f"<p>Replay it with <code>sequencer chaos --minutes {result.minutes:g} --seed {result.seed}</code>.</p>",
+        f"<p>Replay it with <code>sequencer chaos --minutes {result.minutes:g} --seed {result.seed}{l1}</code>.</p>",
+        _render_table([name.replace("_", " ").capitalize() for name in result.events], [list(result.events.values())]),
         _render_table(("Invariant", "Height", "Detail"), result.violations) if result.violations else "",
         "<h2>Timeline</h2>",
         _draw_timeline(result, kinds),

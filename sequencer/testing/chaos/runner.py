@@ -12,7 +12,18 @@ from functools import partial
 from typing import NamedTuple
 
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.chaos.schedule import FULL_NODES, ROLLUPS, VALIDATORS, Episode, Fault, Step, draw_schedule
+from sequencer.testing.chaos.schedule import (
+    EPOCH_SECONDS,
+    FULL_NODES,
+    JAIL_MIN_VIEWS,
+    ROLLUPS,
+    VALIDATORS,
+    Episode,
+    Fault,
+    Step,
+    draw_schedule,
+)
+from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.invariants import Violation
 
@@ -39,9 +50,12 @@ class ChaosResult:
 
     seed: int
     minutes: float
+    has_l1: bool = False
     seconds: float = 0.0
     """The actual duration, including the final checks."""
     height: int = 0
+    events: dict[str, int] = field(default_factory=dict)
+    """The result of `Checker.count_events`."""
     injections: list[Injection] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     outcomes: Counter[str] = field(default_factory=Counter)
@@ -53,6 +67,7 @@ class ChaosResult:
             "seed": self.seed,
             "seconds": round(self.seconds, 1),
             "height": self.height,
+            **self.events,
             "bundles": dict(self.outcomes),
             "p50_ms": round(1_000 * statistics.median(latencies)) if latencies else None,
             "max_ms": round(1_000 * max(latencies)) if latencies else None,
@@ -61,23 +76,26 @@ class ChaosResult:
         }
 
 
-def run_chaos(seed: int, minutes: float, on_progress: Callable[[str], None]) -> ChaosResult:
+def run_chaos(seed: int, minutes: float, on_progress: Callable[[str], None], has_l1: bool = False) -> ChaosResult:
     """Inject the faults of `draw_schedule`, and stop early at a violation.
 
     An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
     than `minutes`, but injects the same faults.
     """
-    result = ChaosResult(seed, minutes)
-    with Devnet(validators=len(VALIDATORS), rollups=ROLLUPS, full_nodes=len(FULL_NODES)) as devnet:
+    result = ChaosResult(seed, minutes, has_l1)
+    options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]
+    options += ["--l1", "anvil"] * has_l1
+    with Devnet(validators=len(VALIDATORS), rollups=ROLLUPS, full_nodes=len(FULL_NODES), options=options) as devnet:
         checker, started = Checker(devnet), time.monotonic()
         with contextlib.suppress(ViolationError), checker:
-            _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes), started, result, on_progress)
+            _run_episodes(devnet, checker, draw_schedule(seed, 60 * minutes, has_l1), started, result, on_progress)
         result.seconds = time.monotonic() - started
     result.height, result.violations, result.outcomes = (
         checker.chain.height,
         checker.violations,
         checker.count_outcomes(),
     )
+    result.events = checker.count_events()
     result.latencies = [
         Latency(submission.group, submission.sent_at - started, submission.decided_at - submission.sent_at)
         for submission in checker.workload.submissions
@@ -94,6 +112,7 @@ def _run_episodes(
     result: ChaosResult,
     on_progress: Callable[[str], None],
 ) -> None:
+    audit = VoteAudit(checker.workload.genesis)
     for number, episode in enumerate(episodes, start=1):
         time.sleep(max(0.0, started + episode.start - time.monotonic()))
         start = time.monotonic() - started
@@ -104,6 +123,8 @@ def _run_episodes(
         result.injections += [Injection(fault, start, time.monotonic() - started) for fault in episode.faults]
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         checker.heal()
+        checker.inject(lambda: devnet.unjail_validators(*devnet.get_jailed()))
+        checker.audit_votes(audit)
         if checker.violations:
             return
 

@@ -2,8 +2,12 @@
 
 A schedule is a series of episodes. Each has one fault that stops or separates nodes or makes one validator Byzantine,
 and every second one adds a fault that degrades a link or a clock. The devnet is healed after each episode, so at most
-one validator of four is Byzantine at a time. Kinds are drawn without replacement, so every kind occurs within the first
-17 episodes. A longer schedule begins with the shorter one of the same seed.
+one validator is Byzantine at a time. Kinds are drawn without replacement. A longer schedule begins with the shorter one
+of the same seed.
+
+The other episodes begin with one of `CHANGES`, which takes effect during later faults. A committee always has four
+validators with a full stake (K1) and never a larger stake, so one Byzantine validator is within the bound of each.
+With an L1, every third episode also has a fault of its provider.
 """
 
 from __future__ import annotations
@@ -14,6 +18,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 VALIDATORS = ("val0", "val1", "val2", "val3")
+CANDIDATE = "val4"
+EPOCH_SECONDS = 10
+JAIL_MIN_VIEWS = 4
 EXECUTORS = ("gamma-0",)
 FULL_NODES = ("full0",)
 ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
@@ -38,6 +45,11 @@ DISRUPTIONS = (
     *BEHAVIOURS,
 )
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
+CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
+"""These repeat in order, because a validator can leave or be jailed only while four others have proven their stake."""
+PROVIDER_FAULTS = ("l1_errors", "l1_log_limit", "l1_loss", "l1_lag", "l1_outage")
+OUTAGE_SECONDS = 2.5 * EPOCH_SECONDS
+"""The length of `long_outage`, which replaces its episode's disruption. It covers a whole epoch."""
 WARM_UP_SECONDS = 3.0
 FAULT_SECONDS = (2.0, 6.0)
 REST_SECONDS = (5.0, 7.0)
@@ -78,27 +90,44 @@ class Episode:
     faults: tuple[Fault, ...]
 
 
-def draw_schedule(seed: int, seconds: float) -> list[Episode]:
-    """Return the episodes that end within `seconds`. There are about nine faults per minute."""
+def draw_schedule(seed: int, seconds: float, has_l1: bool = False) -> list[Episode]:
+    """Return the episodes that end within `seconds`. There are about ten faults per minute."""
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
     disruptions, degradations = _draw_kinds(generator, DISRUPTIONS), _draw_kinds(generator, DEGRADATIONS)
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
-    while start + (duration := round(generator.uniform(*FAULT_SECONDS), 1)) <= seconds:
-        # The degradation comes first, because the disruption may stop its node.
-        kinds = [next(disruptions)] if len(episodes) % 2 else [next(degradations), next(disruptions)]
-        episodes.append(Episode(start, duration, tuple(_draw_fault(generator, kind) for kind in kinds)))
+    changes, provider_faults = itertools.cycle(CHANGES), _draw_kinds(generator, PROVIDER_FAULTS)
+    staked, retired = list(VALIDATORS), list[str]()
+    while True:
+        # The disruption comes last, because it may stop a node that the others need.
+        kinds = [next(changes if len(episodes) % 2 else degradations)]
+        duration = OUTAGE_SECONDS if "long_outage" in kinds else round(generator.uniform(*FAULT_SECONDS), 1)
+        if start + duration > seconds:
+            return episodes
+        if has_l1 and len(episodes) % 3 == 0:
+            kinds.append(next(provider_faults))
+        if "long_outage" not in kinds:
+            kinds.append(next(disruptions))
+        faults = tuple(_draw_fault(generator, kind, staked, retired) for kind in kinds)
+        episodes.append(Episode(start, duration, faults))
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
-    return episodes
 
 
 def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]:
     return itertools.chain.from_iterable(generator.sample(kinds, len(kinds)) for _ in itertools.count())
 
 
-def _draw_fault(generator: random.Random, kind: str) -> Fault:
-    order = tuple(generator.sample(VALIDATORS, len(VALIDATORS)))
+def _draw_fault(generator: random.Random, kind: str, staked: list[str], retired: list[str]) -> Fault:
+    """Draw the nodes and amounts of a fault. A join or a departure updates `staked` and `retired`."""
+    order = (*generator.sample(staked, len(staked)), *retired)
     victim, skew = order[0], generator.choice((2, 30, 3_600))
+    if kind == "join":
+        staked.append(retired.pop() if retired else CANDIDATE)
+        return Fault(kind, (Step("add_validators", (staked[-1],)),))
+    if kind == "leave":
+        staked.remove(victim)
+        retired.append(victim)
+        return Fault(kind, (Step("retire_validators", (victim,)),))
     if kind in BEHAVIOURS:
         return Fault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
     steps = {
@@ -120,6 +149,13 @@ def _draw_fault(generator: random.Random, kind: str) -> Fault:
         "bandwidth": [Step("bandwidth", (victim, generator.choice((5_000, 20_000, 100_000))))],
         "clock_ahead": [Step("clock_skew", (victim, skew))],
         "clock_behind": [Step("clock_skew", (victim, -skew))],
+        "rotate_keys": [Step("rotate_keys", (victim,))],
+        "long_outage": [Step("kill", (victim,))],
+        "l1_errors": [Step("l1_errors", (generator.choice((0.05, 0.2, 0.5)),))],
+        "l1_log_limit": [Step("l1_log_limit", (generator.choice((1, 10)),))],
+        "l1_loss": [Step("l1_loss", (generator.choice((0.05, 0.2, 0.5)),))],
+        "l1_lag": [Step("l1_lag", (generator.choice((2, 10)),))],
+        "l1_outage": [Step("l1_outage", ())],
     }
     return Fault(kind, tuple(steps[kind]))
 

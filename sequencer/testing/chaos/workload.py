@@ -99,8 +99,8 @@ class Workload:
             )
         self.groups = {"+".join(rollup.name for rollup in group): group for group in groups}
         self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
-        self._recipients: deque[Recipients] = deque(maxlen=2)
-        """The newest two, which are those of the current and the next committee."""
+        self._recipients: dict[int, Recipients] = {}
+        """Those of the two latest epochs, which are the current and the next one."""
         self._add_recipients(self.genesis.committee)
         self._refresh_at = 0.0
         self._height = call(url, "seq_status")["height"]
@@ -173,11 +173,14 @@ class Workload:
 
     def _add_recipients(self, committee: Committee) -> None:
         with self._lock:
-            if (allocation := allocate_shares(committee)) and allocation.recipients not in self._recipients:
-                self._recipients.append(allocation.recipients)
+            if allocation := allocate_shares(committee):
+                self._recipients[committee.epoch] = allocation.recipients
+                self._recipients = {epoch: self._recipients[epoch] for epoch in sorted(self._recipients)[-2:]}
 
     def _encrypt(self, submission: Submission, header: Bundle | BundleHeader, payer: Account, gas: int = 0) -> None:
-        bundle = make_encrypted_bundle(submission.item, header, self._recipients, secrets.token_bytes(32), gas)
+        first, *others = self._recipients.values()
+        recipients = [first, *(each for each in others if each != first)]
+        bundle = make_encrypted_bundle(submission.item, header, recipients, secrets.token_bytes(32), gas)
         submission.item, submission.encrypted_id = sign_bundle(bundle, [payer]).item_bytes, to_hex(bundle.id)
 
     def _sign_native(self, group: str, turn: int, encrypt: bool) -> Submission:

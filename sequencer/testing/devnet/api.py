@@ -73,6 +73,7 @@ class Devnet:
         self._devnet: subprocess.Popen[bytes] | None = None
         self._added: list[dict[str, Any]] = []
         self._candidates: list[str] = []
+        self._retired: set[str] = set()
         self.ready: dict[str, Any] = {}
         """The devnet's ready file, which lists its nodes, rollups and accounts. `get_pid` has the current pids."""
 
@@ -360,7 +361,8 @@ class Devnet:
     def add_validators(self, *names: str) -> None:
         """Start candidates, wait until they have caught up, and stake one unit of power for each.
 
-        They serve two epochs later at the earliest, which `wait_for_committee` awaits, so use `--epoch-seconds`.
+        A validator that has retired is staked again instead. They serve two epochs later at the earliest, which
+        `wait_for_committee` awaits, so use `--epoch-seconds`.
 
         Raises:
             DevnetError: A name is invalid or in use, a node did not start, or a transaction aborted.
@@ -368,14 +370,16 @@ class Devnet:
         from sequencer.testing.devnet.candidates import bond_candidates, create_candidate
 
         others = [self.get_home(other) for other in (*self.validators, *self._candidates)]
-        homes = [create_candidate(others[0].parent, name, others) for name in names]
+        new = [name for name in names if name not in self._retired]
+        homes = [create_candidate(others[0].parent, name, others) for name in new]
         for home in homes:
             self._add_node(home.path)
         running = self._list_responding_validators()
         for name in names:
             self.wait_until_synced(name, running[:1], MAX_CONTROL_SECONDS)
-        self._candidates += names
-        bond_candidates(homes, [self.get_url(each) for each in running])
+        self._candidates += new
+        bond_candidates([self.get_home(name) for name in names], [self.get_url(each) for each in running])
+        self._retired.difference_update(names)
 
     def retire_validators(self, *names: str) -> None:
         """Unbond validators' stakes. They keep running, and serve for at least the current and the next epoch."""
@@ -383,6 +387,20 @@ class Devnet:
 
         urls = [self.get_url(each) for each in self._list_responding_validators()]
         unbond_validators([self.get_home(name) for name in names], urls)
+        self._retired.update(names)
+
+    def rotate_keys(self, *names: str) -> None:
+        """Register new signing keys for validators. They apply two epochs later at the earliest."""
+        from sequencer.testing.devnet.candidates import rotate_validator_keys
+
+        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        rotate_validator_keys([self.get_home(name) for name in names], urls)
+
+    def get_jailed(self) -> list[str]:
+        """Return the names of the jailed validators that have stake, according to the most advanced validator."""
+        answers = (self.call(name, "seq_getStakes", MAX_READY_SECONDS) for name in self._list_responding_validators())
+        stakes = max(answers, key=lambda answer: answer["height"])["stakes"]
+        return [stake["name"] for stake in stakes if stake["is_jailed"]]
 
     def unjail_validators(self, *names: str) -> None:
         """Let validators that were jailed for being offline be elected again. Raise `DevnetError` for any other."""

@@ -17,8 +17,9 @@ from sequencer.api.keys import read_key, write_key
 from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import VALIDATOR_HOSTS, Home, compute_peer_ids, get_p2p_addresses, read_home, write_home
-from sequencer.node.home.registration import make_home_registration
+from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.chain.genesis import NAME_PATTERN
+from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk.builder import Account
@@ -62,7 +63,7 @@ def describe_seed(path: Path) -> str:
     return f"{compute_peer_ids(home.keys)['open']}@{get_p2p_addresses(home)['open']}"
 
 
-def bond_candidates(homes: Sequence[Home], urls: Sequence[str]) -> None:
+def bond_candidates(paths: Sequence[Path], urls: Sequence[str]) -> None:
     """Fund each candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
 
     async def bond(client: Client, home: Home) -> None:
@@ -71,7 +72,17 @@ def bond_candidates(homes: Sequence[Home], urls: Sequence[str]) -> None:
         _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
         _check("bond", await client.bond(account, unit))
 
-    trio.run(_send_each, bond, homes, urls)
+    trio.run(_send_each, bond, [read_home(path) for path in paths], urls)
+
+
+def rotate_validator_keys(paths: Sequence[Path], urls: Sequence[str]) -> None:
+    """Add new signing keys to these homes, and register them."""
+
+    async def rotate(client: Client, home: Home) -> None:
+        account = _read_account(home.path)
+        _check("set_keys", await client.set_keys(account, make_home_registration(rotate_keys(home), account.address)))
+
+    trio.run(_send_each, rotate, [read_home(path) for path in paths], urls)
 
 
 def unbond_validators(paths: Sequence[Path], urls: Sequence[str]) -> None:
@@ -96,14 +107,19 @@ async def _send_each(
     send: Callable[[Client, Home], Awaitable[None]], homes: Sequence[Home], urls: Sequence[str]
 ) -> None:
     async with Client(urls) as client:
-        await client.fetch_genesis()
-        for home in homes:
-            await send(client, home)
+        try:
+            await client.fetch_genesis()
+            for home in homes:
+                await send(client, home)
+        except DevnetError:
+            raise
+        except SequencerError as error:
+            raise DevnetError(f"a staking transaction failed: {error}", "staking_failed") from error
 
 
 def _check(operation: str, receipt: VerifiedReceipt) -> None:
     if receipt.status is not Status.COMMIT:
-        raise DevnetError(f"{operation} aborted with {receipt.reason}", "aborted")
+        raise DevnetError(f"{operation} aborted with {receipt.reason}", "staking_failed")
 
 
 def _get_account_path(home: Path) -> Path:

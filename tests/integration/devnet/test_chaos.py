@@ -10,12 +10,15 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.chaos import anvil_state as client_state
 from sequencer.testing.chaos import runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.rpc import call
 from tests.support.tools import TOOL_PATH, needs_foundry
 
@@ -33,8 +36,9 @@ def test_short_chaos_run_injects_its_schedule_without_violations(
     kinds = [fault.kind for episode in draw_schedule(SEED, 60 * MINUTES) for fault in episode.faults]
     assert result["faults"] == dict.fromkeys(kinds, 1)
     assert result["bundles"]["committed"] > 0
+    assert result.keys() >= {"epochs", "joins", "departures", "rotations", "jailings"}
     assert not {"pending", "BAD_CIPHERTEXT", "BAD_PLAINTEXT", "WRONG_RECIPIENTS"} & result["bundles"].keys()
-    for text in ("no violations", "Latency on alpha+gamma", "Latency on evm-a+evm-b", *kinds):
+    for text in ("no violations", "Latency on alpha+gamma", "Latency on evm-a+evm-b", "Jailings", *kinds):
         assert text in report.read_text()
 
 
@@ -104,6 +108,38 @@ def test_checker_covers_anvil_and_data_rollups_and_notices_a_lost_leg(monkeypatc
         with pytest.raises(ViolationError, match=r"committed, but took effect on \['a'\] of") as raised, checker:
             wait_until(lambda: any(each.invariant == "atomicity" for each in checker.violations), 60, "a violation")
         assert "the supply of wei on b changed" in str(raised.value)
+
+
+@needs_foundry
+def test_checker_follows_the_bridge_and_a_key_rotation_and_notices_lost_ether(monkeypatch: pytest.MonkeyPatch) -> None:
+    def has_counted(*names: str) -> bool:
+        return bool(checker.violations) or all(checker.count_events()[name] for name in names)
+
+    monkeypatch.setenv("PATH", TOOL_PATH)
+    options = ["--l1", "anvil", "--epoch-seconds", "3"]
+    with Devnet(validators=1, rollups="evm-a:evm,alpha", options=options) as devnet:
+        l1 = devnet.ready["l1"]
+        with Checker(devnet, rate=4, recovery_seconds=120) as checker:
+            devnet.rotate_keys("val0")
+            deposit = ["bridge", "deposit", "evm-a", "1ether", "--rpc", devnet.ready["rpc"], "--l1", l1["rpc"]]
+            assert main(deposit) == 0
+            wait_until(lambda: has_counted("rotations", "forced_items", "withdrawals"), 180, "the bridge's operations")
+        assert checker.count_events()["deposits"] >= 2
+
+        # The account of the user disappears from what the node reports.
+        lost = make_account_key(get_address(derive_key(0)))
+
+        def hide_account(url: str, method: str, *positional: object, **named: object) -> object:
+            result = call(url, method, *positional, **named)
+            if method == "dev_getEntries":
+                result["entries"] = {key: value for key, value in dict(result["entries"]).items() if key != lost}
+            return result
+
+        monkeypatch.setattr("sequencer.testing.chaos.checker.call", hide_account)
+        call(l1["rpc"], "anvil_setBalance", l1["contract"], "0x0")
+        checker = Checker(devnet)
+        with pytest.raises(ViolationError, match=r"the supply of wei on evm-a is \d+, but \d+ were deposited"), checker:
+            wait_until(lambda: any("the contract lacks" in each.detail for each in checker.violations), 60, "a loss")
 
 
 def test_checker_fails_with_two_byzantine_validators_of_four() -> None:
