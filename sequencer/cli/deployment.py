@@ -15,11 +15,12 @@ import trio
 from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.common import CommandError
 from sequencer.cli.payments import guard_payment
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.sdk.bridge import L1Client, PaymentJournal
-from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, prepare_deployment
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, SettlementContract, prepare_deployment
 from sequencer.sdk.bridge.transactions import transact
 from sequencer.testing.devnet.directory import GENESIS_FILE, prepare_directory
 from sequencer.testing.devnet.l1 import check_settlement, name_contract
@@ -79,6 +80,19 @@ def resume_deployment(directory: Path, urls: str, key: bytes, as_json: bool) -> 
             raise CommandError(f"{error}; delete {directory} and start again", "not_deployed") from None
     contract = "0x" + (transaction.created_address or b"").hex()
     return {"chain_id": "0x" + genesis.chain_id.hex(), "genesis": str(directory / GENESIS_FILE), "contract": contract}
+
+
+def verify_deployment(genesis: Genesis, urls: str) -> int:
+    """Check a contract that someone else has deployed for a new network, and return its freeze delay in seconds."""
+
+    async def verify() -> int:
+        async with L1Client(urls) as l1:
+            contract = await SettlementContract.connect(l1, genesis.l1)
+            return await contract.verify_deployment(genesis.committee.validators)
+
+    delay = trio.run(verify)
+    check_settlement(genesis, delay)
+    return delay
 
 
 async def _send(urls: str, key: bytes, transaction: Transaction, journal: PaymentJournal) -> None:

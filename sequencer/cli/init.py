@@ -259,7 +259,7 @@ def init(
         reject_options("belongs to step 3, which writes the settings", l1=l1, retain=retain, retain_bytes=retain_bytes)
         result = _init_keys(home, keys, stake_account, executes, passphrase)
     elif genesis is not None and mode == "genesis":
-        result = join_genesis(home, genesis, overrides, read_export)
+        result = join_genesis(home, genesis, overrides, l1, read_export, any(continuing.values()))
     elif genesis is not None:
         name, address = (name or "full0", None) if candidate is None else _parse_validator(candidate, "--candidate")
         result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase)

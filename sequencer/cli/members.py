@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 MEMBERS_FILE = "members.json"
 FULL_NODE_RPC_PORT = 8_700
 RPC_PORT_OFFSET = 3
+_LAST_SECOND = 253_402_300_799
+"""The end of the year 9999, after which `datetime` cannot represent a time."""
 
 
 def create_member(
@@ -64,13 +66,18 @@ def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) ->
 
 
 def join_genesis(
-    home: Path, genesis_file: Path, overrides: Mapping[str, object], read_export: Callable[[], VerifiedExport]
+    home: Path,
+    genesis_file: Path,
+    overrides: Mapping[str, object],
+    l1: str | None,
+    read_export: Callable[[], VerifiedExport],
+    expects_continuation: bool,
 ) -> dict[str, object]:
     """Complete a home that has only keys. `read_export` verifies the export that a continuation must follow from."""
     from sequencer.api.genesis_file import read_genesis
     from sequencer.execution.continuation.inheritance import verify_continuation
     from sequencer.node.home.home import MEMBER_FILE, complete_home
-    from sequencer.node.home.member import read_members
+    from sequencer.node.home.member import ValidatorMember, read_members
     from sequencer.vm.discovery import load_node_vms
 
     if not (home / MEMBER_FILE).is_file():
@@ -78,13 +85,25 @@ def join_genesis(
         raise CommandError(f"--genesis: {home} has no {MEMBER_FILE}; {remedy}")
     genesis, own = read_genesis(genesis_file), read_members([home / MEMBER_FILE])[0]
     members = read_members([genesis_file.with_name(MEMBERS_FILE)])
-    if own not in members or not all(_is_listed(member, genesis) for member in members):
+    count = len(genesis.validators) + sum(len(rollup.executors) for rollup in genesis.rollups)
+    if own not in members or len(members) != count or not all(_is_listed(member, genesis) for member in members):
         problem = f"{genesis_file} and {MEMBERS_FILE} must list {own.name} exactly as in {MEMBER_FILE}"
         raise VerificationError(f"{problem}, and agree on all other members", check="member.missing")
-    state = None if genesis.predecessor is None else verify_continuation(genesis, read_export(), load_node_vms)
+    state, result = None, describe_genesis(genesis)
+    if genesis.predecessor is not None:
+        state = verify_continuation(genesis, read_export(), load_node_vms)
+    elif expects_continuation:
+        problem = f"{genesis_file} does not continue another network, but has a state of its own"
+        raise VerificationError(f"{problem}; the coordinator must pass --export too", check="continuation.predecessor")
+    elif genesis.l1 is not None and l1 is not None:
+        from sequencer.cli.deployment import verify_deployment
+
+        result["freeze_delay"] = verify_deployment(genesis, l1)
+    elif genesis.l1 is not None and isinstance(own, ValidatorMember):
+        raise CommandError(f"{genesis_file} names a contract; pass --l1 with your own endpoint, so that it is checked")
     config = next(each for each in make_settings(members, overrides) if each.name == own.name)
     complete_home(home, config, genesis, inherited_state=state)
-    return {**describe_genesis(genesis), "home": str(home), "rpc": str(config.rpc.listen)}
+    return {**result, "home": str(home), "rpc": str(config.rpc.listen)}
 
 
 def _is_listed(member: Member, genesis: Genesis) -> bool:
@@ -98,13 +117,31 @@ def _is_listed(member: Member, genesis: Genesis) -> bool:
 
 
 def describe_genesis(genesis: Genesis) -> dict[str, object]:
-    """Return what the operators should compare before they start a network."""
-    unit, predecessor = genesis.parameters.stake_unit, genesis.predecessor
+    """Return what the operators should check before they start a network. It omits whatever the genesis lacks."""
+    from datetime import UTC, datetime
+
+    from msgspec.structs import asdict
+
+    from sequencer.api.encoding import to_hex
+    from sequencer.protocol.parameters import Parameters
+
+    unit, predecessor, rollups = genesis.parameters.stake_unit, genesis.predecessor, genesis.rollups
+    defaults = asdict(Parameters())
+    optional = {
+        "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
+        "fee_units": sum(amount for _, amount in genesis.fee_balances),
+        "executors": {rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.executors},
+        "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.executors},
+        "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
+        "contract": genesis.l1 and to_hex(genesis.l1.contract),
+        "recovery_addresses": sorted({to_hex(each.recovery_address) for each in rollups if each.recovery_address}),
+        "continues": predecessor and f"{to_hex(predecessor.chain_id)} at {predecessor.height}",
+    }
     return {
-        "chain_id": "0x" + genesis.chain_id.hex(),
-        "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in genesis.rollups if rollup.chain_id},
+        "chain_id": to_hex(genesis.chain_id),
+        "time": datetime.fromtimestamp(min(genesis.time_ms // 1_000, _LAST_SECOND), UTC).isoformat(),
+        "evm_chain_ids": {rollup.name: rollup.chain_id for rollup in rollups if rollup.chain_id},
         "stakes": {validator.name: validator.power * unit for validator in genesis.validators},
         "staking": "open" if genesis.allowed_validators is None else "closed",
-        **({} if genesis.l1 is None else {"contract": "0x" + genesis.l1.contract.hex()}),
-        **({} if predecessor is None else {"continues": f"0x{predecessor.chain_id.hex()} at {predecessor.height}"}),
+        **{name: value for name, value in optional.items() if value},
     }

@@ -6,6 +6,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import cache, partial
 from typing import Any, NamedTuple, Self
 
+from msgspec import Struct
+
 from sequencer.api.contracts import load_contract
 from sequencer.api.encoding import to_hex
 from sequencer.api.ethereum import Data
@@ -73,6 +75,16 @@ class InboxRecord(NamedTuple):
     entry: Entry
 
 
+class _BlockTransaction(Struct):
+    hash: Data
+    input: Data = b""
+    to: Data | None = None
+
+
+class _FullBlock(Struct):
+    transactions: list[_BlockTransaction]
+
+
 class SettlementContract:
     """The contract of one network.
 
@@ -123,6 +135,22 @@ class SettlementContract:
                 raise VerificationError(message, check="l1.contract")
 
         await self.l1.retry(attempt)
+
+    async def verify_deployment(self, validators: Sequence[Validator]) -> int:
+        """Raise `VerificationError` unless `deploy` created the contract for this committee. Return its freeze delay.
+
+        The code alone does not show that, because other creation code could have written anything to the storage.
+        """
+        number, delay = [await self.read(f"{name}()(uint64)") for name in ("deploymentBlock", "freezeDelay")]
+        block = await self.l1.query(_FullBlock, "eth_getBlockByNumber", hex(number), True)
+        expected = _encode_deployment(validators, delay)
+        for transaction in block.transactions:
+            if transaction.to is None and transaction.input == expected:
+                receipt = await self.l1.query(L1Receipt, "eth_getTransactionReceipt", transaction.hash)
+                if receipt.status and receipt.contract_address == self.config.contract:
+                    return int(delay)
+        problem = f"{to_hex(self.config.contract)} was not deployed for the validators of this genesis"
+        raise VerificationError(f"{problem}, so someone else may control its deposits", check="l1.deployment")
 
     async def read(self, signature: str, *arguments: object, block: int | None = None) -> Any:
         """Call a view function by a signature such as `anchoredEpochs()(uint64)`, by default in the latest block."""
@@ -275,8 +303,12 @@ async def prepare_deployment(
     l1: L1Client, key: bytes, validators: Sequence[Validator], freeze_delay_seconds: int
 ) -> Transaction:
     """Return the signed transaction of `SettlementContract.deploy`. Its `created_address` is that of the contract."""
+    return await prepare_transaction(l1, key, b"", _encode_deployment(validators, freeze_delay_seconds))
+
+
+def _encode_deployment(validators: Sequence[Validator], freeze_delay_seconds: int) -> bytes:
     arguments = encode_call("(bytes32,uint64)", compute_l1_committee_hash(validators), freeze_delay_seconds)
-    return await prepare_transaction(l1, key, b"", load_contract("Settlement").bytecode + arguments)
+    return load_contract("Settlement").bytecode + arguments
 
 
 @cache

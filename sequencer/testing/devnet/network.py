@@ -56,7 +56,9 @@ CLIENT_BLOCKING_HEIGHTS = 64
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 DEVNET_GAS_PER_SECOND = 100_000_000
-"""The gas rate and burst of each EVM rollup on a devnet. Hostile code runs more slowly, so `init` keeps a lower one."""
+"""The gas rate and burst of each EVM rollup on a devnet."""
+TOTAL_GAS_PER_SECOND = 10_000_000
+"""The rate that all gas budgets of any other network share. One thread runs the slowest code at about 14 million."""
 DEFAULT_TIMING_VALIDATORS = 4
 """The number of validators that can share a small machine with the default timing."""
 
@@ -147,6 +149,10 @@ def make_genesis(
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
     if config.has_public_keys:
         parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
+    else:
+        # Encrypted bundles have a budget besides those of the rollups (A34).
+        budgets = 1 + sum(rollup.vm == EVM_VM for rollup in parse_rollups(config.rollups))
+        parameters = replace(parameters, evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
     parameters = override_parameters(parameters, config.parameters)

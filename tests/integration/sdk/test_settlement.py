@@ -6,6 +6,7 @@ import json
 import math
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,8 @@ import trio
 from msgspec.structs import replace
 
 from p2p.memory import MemoryHub
+from sequencer.api.contracts import load_contract
+from sequencer.api.genesis_file import read_genesis
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.node import NodeHooks, run_node
@@ -56,6 +59,7 @@ from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
+from tests.support.cli import JsonCli
 from tests.support.tools import needs_foundry
 
 pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
@@ -205,6 +209,36 @@ async def test_init_deploys_a_contract_for_its_committee_unless_an_option_is_inv
     assert await contract.read("committeeHash()(bytes32)") == compute_l1_committee_hash(validators)
     assert (await contract.read("freezeDelay()(uint64)"), home.config.l1.url) == (86_400, l1_anvil.url)
     assert {rollup.recovery_address for rollup in home.genesis.rollups} == {SENDER}
+
+
+async def test_member_refuses_a_contract_that_the_coordinator_did_not_create_for_the_genesis(
+    network: Network, l1_anvil: Anvil, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def init(home: Path, *arguments: object, code: int = 0) -> Any:
+        return await trio.to_thread.run_sync(lambda: JsonCli(capsys)("init", "--home", home, *arguments, code=code))
+
+    l1, home, path = network.contract.l1, tmp_path / "a", tmp_path / "net" / "genesis.bin"
+    await init(home, "--keys", "a=10.0.0.1:21500", "--stake-account", "0x" + "aa" * 32)
+    deployment = ("--l1", l1_anvil.url, "--l1-key", KEY.hex(), "--recovery-address", "0x" + SENDER.hex())
+    await init(path.parent, "--member", home / "member.json", "--rollups", "alpha", *deployment)
+    genesis = read_genesis(path)
+    validators = genesis.committee.validators
+    # Other creation code can return the published runtime code and still write any storage, such as a claim.
+    arguments = encode_call("(bytes32,uint64)", compute_l1_committee_hash(validators), DEFAULT_FREEZE_DELAY_SECONDS)
+    code = load_contract("Settlement").bytecode + arguments + bytes(32)
+    prepare = partial(transactions.prepare_transaction, l1, KEY, b"", code)
+    altered = await transactions.transact(l1, KEY, prepare, PaymentJournal(), "deploy")
+    hasty = await SettlementContract.deploy(l1, KEY, validators, 60)
+    join = ("--genesis", path, "--l1", l1_anvil.url)
+    for config, exit_code in (
+        (network.contract.config, 1),  # Another committee controls it.
+        (replace(hasty.config, contract=altered.contract_address), 1),
+        (hasty.config, 2),
+    ):
+        path.write_bytes(replace(genesis, l1=config).to_bytes())
+        await init(home, *join, code=exit_code)
+    path.write_bytes(genesis.to_bytes())
+    assert (await init(home, *join))["freeze_delay"] == DEFAULT_FREEZE_DELAY_SECONDS
 
 
 async def test_relayer_posts_in_order_and_again_after_a_reorganization(network: Network) -> None:

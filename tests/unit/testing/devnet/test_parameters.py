@@ -24,6 +24,15 @@ def test_only_a_devnet_has_the_larger_gas_budget() -> None:
     assert generate_network(DevnetConfig(1, "alpha", 1, has_public_keys=False)).genesis.parameters == Parameters()
 
 
+@pytest.mark.parametrize("count", [1, 2, 7])
+def test_A34_all_gas_budgets_of_init_together_refill_more_slowly_than_the_slowest_code_runs(count: int) -> None:
+    config = DevnetConfig(1, ",".join(f"evm-{index}:evm" for index in range(count)), 1, has_public_keys=False)
+    budgets = count + 1  # Encrypted bundles have one of their own.
+    assert 9_000_000 < budgets * generate_network(config).genesis.parameters.evm_gas_per_second <= 10_000_000
+    chosen = replace(config, parameters=("evm_gas_per_second=50000000",))
+    assert generate_network(chosen).genesis.parameters.evm_gas_per_second == 50_000_000
+
+
 @pytest.mark.parametrize("entry", ["gas=1", "evm_gas_burst", "evm_gas_burst=0", "fee_base=true", "pace_ms=59000"])
 def test_invalid_entry_is_refused(entry: str) -> None:
     with pytest.raises(SequencerError, match="--param"):

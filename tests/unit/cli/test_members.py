@@ -1,0 +1,68 @@
+"""An operator who completes a home notices what a dishonest coordinator has put into the genesis."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sequencer.api.genesis_file import read_genesis
+from sequencer.protocol.chain.genesis import GenesisExecutor
+from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.crypto.signatures import Ed25519Signer
+from tests.support.cli import JsonCli
+
+STRANGER = Ed25519Signer(bytes(32)).public_key
+
+
+class Ceremony:
+    """The validator `a` and the executor `x` after the coordinator has assembled their genesis."""
+
+    def __init__(self, directory: Path, cli: JsonCli) -> None:
+        self._cli, self.home, self._path = cli, directory / "a", directory / "net" / "genesis.bin"
+        cli("init", "--home", self.home, "--keys", "a=127.0.0.1:21000", "--stake-account", "0x" + "aa" * 32)
+        cli("init", "--home", directory / "x", "--keys", "x=127.0.0.1:22000", "--executes", "delta")
+        members = ("--member", self.home / "member.json", "--member", directory / "x" / "member.json")
+        cli("init", "--home", self._path.parent, *members, "--rollups", "delta:executors=1,alpha")
+        self.genesis = read_genesis(self._path)
+
+    def join(self, *options: object, code: int = 0, **changes: Any) -> Any:
+        self._path.write_bytes(replace(self.genesis, **changes).to_bytes())
+        result = self._cli("init", "--home", self.home, "--genesis", self._path, *options, code=code)
+        assert (self.home / "genesis.bin").exists() == (code == 0)
+        return result
+
+
+@pytest.fixture
+def ceremony(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Ceremony:
+    return Ceremony(tmp_path, JsonCli(capsys))
+
+
+def test_genesis_with_a_state_of_its_own_is_refused_if_the_operator_expects_a_continuation(ceremony: Ceremony) -> None:
+    refusal = ceremony.join("--export", "a.export", "--predecessor", "old", code=1)
+    assert "does not continue" in refusal["message"]
+
+
+def test_genesis_with_an_executor_or_validator_that_the_members_omit_is_refused(ceremony: Ceremony) -> None:
+    (delta, alpha), (validator,) = ceremony.genesis.rollups, ceremony.genesis.validators
+    delta = replace(delta, executors=(*delta.executors, GenesisExecutor("y", STRANGER)))
+    hidden = replace(validator, name="b", public_key=STRANGER, account=STRANGER)
+    for changes in ({"rollups": (delta, alpha)}, {"validators": (validator, hidden)}):
+        assert "members.json" in ceremony.join(code=1, **changes)["message"]
+
+
+def test_result_shows_the_choices_with_which_a_coordinator_could_take_over_later(ceremony: Ceremony) -> None:
+    result = ceremony.join(
+        allowed_validators=(STRANGER,),
+        fee_balances=((STRANGER, 10**18),),
+        parameters=replace(ceremony.genesis.parameters, unbonding_ms=1),
+    )
+    assert (result["allowed_validators"], result["fee_units"]) == (["0x" + STRANGER.hex()], 10**18)
+    assert (result["parameters"]["unbonding_ms"], result["executors"]) == (1, {"delta": ["x"]})
+    assert "epoch_ms" not in result["parameters"]
+
+
+def test_validator_cannot_accept_a_new_contract_without_an_endpoint_to_check_it(ceremony: Ceremony) -> None:
+    assert "--l1" in ceremony.join(code=2, l1=L1Config(1, bytes(20)))["message"]
