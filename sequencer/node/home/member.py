@@ -119,6 +119,8 @@ def _read_file(path: Path) -> list[Member]:
         data = file.read(MAX_FILE_BYTES)
     try:
         members: list[Member] = from_json(parse_json(data, "$"), list[Member])
+        if not members:
+            raise ValueError("lists no member")
         for member in members:
             member.check()
             if not is_valid_public_key(member.public_key) or not all(map(is_peer_id, member.hosts)):

@@ -230,6 +230,9 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         assert await evm.get_balance("evm-a", address) == balance + 2 * ETHER * WEI_PER_GWEI
         await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
         assert int(await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "latest"), 16) == 2
+        for query in (("eth_getBlockByNumber", "0x0", False), ("eth_getStorageAt", counter, "0x0", "0x0")):
+            with pytest.raises(ResponseError, match="the network that this one continues"):
+                await evm.request("evm-a", *query)
         head = await evm.request("evm-a", "eth_getBlockByNumber", "latest", False)
         assert int(head["gasLimit"], 16) > cluster.genesis.parameters.evm_block_gas_limit
         assert await withdraw(bridge, 3 * ETHER) == 3 * ETHER

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,10 @@ from typing import Any
 import pytest
 
 from sequencer.api.genesis_file import read_genesis
+from sequencer.cli.common import CommandError
+from sequencer.cli.exports import read_exports
 from sequencer.protocol.chain.genesis import GenesisExecutor
+from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from tests.support.cli import JsonCli
@@ -61,8 +65,26 @@ def test_result_shows_the_choices_with_which_a_coordinator_could_take_over_later
     )
     assert (result["allowed_validators"], result["fee_units"]) == (["0x" + STRANGER.hex()], 10**18)
     assert (result["parameters"]["unbonding_ms"], result["executors"]) == (1, {"delta": ["x"]})
+    assert result["stake_accounts"] == {"a": "0x" + "aa" * 32}
     assert "epoch_ms" not in result["parameters"]
 
 
 def test_validator_cannot_accept_a_new_contract_without_an_endpoint_to_check_it(ceremony: Ceremony) -> None:
     assert "--l1" in ceremony.join(code=2, l1=L1Config(1, bytes(20)))["message"]
+
+
+def test_member_file_without_a_member_is_refused(ceremony: Ceremony) -> None:
+    (ceremony.home / "member.json").write_text("[]")
+    assert "member.json" in ceremony.join(code=2)["message"]
+
+
+def test_export_above_the_limit_is_refused_without_being_read(ceremony: Ceremony, tmp_path: Path) -> None:
+    with (tmp_path / "huge").open("wb") as file:
+        file.truncate(MAX_EXPORT_BYTES + 1)  # The file is sparse.
+    tracemalloc.start()
+    try:
+        with pytest.raises(CommandError, match="exceeds"):
+            read_exports([tmp_path / "huge"], tmp_path / "net" / "genesis.bin", None, None)
+        assert tracemalloc.get_traced_memory()[1] < MAX_EXPORT_BYTES // 8
+    finally:
+        tracemalloc.stop()

@@ -26,9 +26,15 @@ def make_error(message: str) -> RpcError:
     return RpcError(ErrorCode.SERVER_ERROR, message)
 
 
-def make_missing_state_error(number: int) -> RpcError:
+def make_missing_state_error(number: int, genesis: Genesis) -> RpcError:
     """Return geth's error for a block whose state the node does not have."""
-    return make_error(f"historical state of block {number} is not available; ask an archive node that has this block")
+    return make_error(f"historical state of block {number} is not available; {_name_remedy(genesis)}")
+
+
+def _name_remedy(genesis: Genesis) -> str:
+    if genesis.predecessor is None:
+        return "ask an archive node that has this block"
+    return "ask an archive node, or for a block from before the genesis, a node of the network that this one continues"
 
 
 def _accept_all(bloom: int) -> bool:
@@ -91,7 +97,7 @@ class Chain:
         if derived is None and (state := await self._read_state(end)) is not None:
             derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no segment.
         if derived is None:
-            message = f"pruned history unavailable: this node does not have block {end}; ask an archive node"
+            message = f"pruned history unavailable: this node does not have block {end}; {_name_remedy(self.genesis)}"
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)
         return [derived] if is_wanted(0) else [], end + 1
 
@@ -125,5 +131,5 @@ class Chain:
         if number > self.head.number:
             raise make_error("header not found")
         if (state := await self._read_state(number)) is None:
-            raise make_missing_state_error(number)
+            raise make_missing_state_error(number, self.genesis)
         return state

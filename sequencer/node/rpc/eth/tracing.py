@@ -70,7 +70,7 @@ class Recorder:
             return []
         number = block.header.number
         if (inputs := await self._chain.backend.read_inputs(self._chain.rollup.id, number)) is None:
-            raise make_missing_state_error(number - 1)
+            raise make_missing_state_error(number - 1, self._chain.genesis)
         replay, traces = Replay(self._chain.make_vm(await self._chain.get_state(number - 1)), block, inputs), []
         for _ in range(only or 0):
             await run_sliced(replay.run_next())
