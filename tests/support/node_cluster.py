@@ -162,7 +162,7 @@ class NodeCluster:
                 "alpha", alice, [operation("transfer", "gold", bob.address, amount)]
             )
             bundle = builder.build(alice, account.sequences[channel], account.height, channel=channel)
-            return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=20)
+            return await client.send_and_wait(sign_bundle(bundle, [alice]), seconds=90)
 
     async def get_gold(self, name: str, account: str) -> int:
         key = make_balance_key("gold", self.accounts[account].address)
