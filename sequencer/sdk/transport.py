@@ -111,6 +111,13 @@ class _Body(httpx.AsyncByteStream):
             raise StopAsyncIteration from None
 
 
+class _SecretUrl(httpx.URL):
+    """A URL that prints without its credentials, path and query, because httpx logs the URL of every request."""
+
+    def __str__(self) -> str:
+        return f"{self.scheme}://{self.netloc.decode()}"
+
+
 class RpcCaller(AsyncResource):
     """Base class of `Endpoint` and `Client`. Use either with `async with`, which closes its connections."""
 
@@ -267,7 +274,7 @@ class Endpoint(RpcCaller):
     async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
         """Return the status and the body, which is never decompressed because that would bypass the size limit."""
         request = self._http.build_request("POST", self._make_url(path), content=body)
-        request.stream = _Body(body)
+        request.url, request.stream = _SecretUrl(request.url), _Body(body)
         data = bytearray()
         async with aclosing(await self._http.send(request, stream=True)) as response:
             with anyio.CancelScope() as scope:
