@@ -90,7 +90,7 @@ class SettlementContract:
 
     Methods that take a `key`, a secp256k1 private key, send a transaction from its account and wait until it is mined.
     They raise `L1Error` if the contract rejects it, and `UnconfirmedError` if it may still be mined. After any other
-    error, nothing but gas has been paid. With a `journal`, repeating a call continues the earlier one.
+    error, this call has paid nothing but gas. With a `journal`, repeating a call continues the earlier one.
     """
 
     def __init__(self, l1: L1Client, config: L1Config, journal: PaymentJournal | None = None) -> None:

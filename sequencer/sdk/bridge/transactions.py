@@ -34,6 +34,11 @@ OLD_RECEIPT_LOOKUPS = 8
 _KNOWN = re.compile(r"already (known|imported|in|exists)|known transaction|alreadyknown")
 _NONCE_USED = re.compile(r"nonce (is )?too low|oldnonce")
 _REFUSAL = re.compile(r"underpriced|replacement|insufficient funds|fee|gas|invalid sender|oversized")
+_LOSSES = {
+    "replaced": "will never be mined, because another one has taken its nonce",
+    "outcome_unknown": "may have been mined, because its nonce was used long ago, but no endpoint has its receipt; "
+    "look it up in a block explorer before paying again",
+}
 
 
 class UnconfirmedError(L1Error):
@@ -152,23 +157,23 @@ async def wait_for_receipt(
     Raises:
         UnconfirmedError: Time ran out.
         L1Error: The transaction failed with the reason `reverted`, or another one took its nonce, which is `replaced`.
+            The reason is `outcome_unknown` if the nonce was used so long ago that the receipt may have been pruned.
     """
     poller, resend_at, problem = Poller(), FIRST_RESEND_SECONDS, f" after {seconds:g} s"
     with anyio.move_on_after(seconds):
         while True:
-            receipt, is_replaced = None, False
+            receipt, loss = None, None
             try:
                 receipt = await find_receipt(l1, transactions)
                 if receipt is None and poller.elapsed >= resend_at:
                     resend_at = 2 * poller.elapsed
-                    is_replaced = await _is_replaced(l1, transactions)
-                    if not is_replaced:
+                    if (loss := await _check_nonce(l1, transactions)) is None:
                         await broadcast(l1, transactions[-1])
             except SequencerError as error:  # Giving up would invite a second payment.
                 problem = f" ({error})"
             name = f"the L1 transaction {to_hex(receipt.transaction_hash if receipt else transactions[-1].hash)}"
-            if is_replaced:
-                raise L1Error(f"{name} will never be mined, because another one has taken its nonce", "replaced")
+            if loss is not None:
+                raise L1Error(f"{name} {_LOSSES[loss]}", loss)
             if receipt is not None and receipt.status != 1:
                 raise L1Error(f"{name} reverted and cost only its gas; another one may have come first", "reverted")
             if receipt is not None:
@@ -185,23 +190,24 @@ async def find_receipt(l1: L1Client, transactions: Sequence[Transaction]) -> L1R
     return None
 
 
-async def _is_replaced(l1: L1Client, transactions: Sequence[Transaction]) -> bool:
-    """Return whether another transaction has used the nonce. A missing receipt alone may be due to a server's lag."""
+async def _check_nonce(l1: L1Client, transactions: Sequence[Transaction]) -> str | None:
+    """Return a key of `_LOSSES` if no receipt will appear. A missing receipt alone may be due to a server's lag."""
     sender, nonce = transactions[0].sender, transactions[0].nonce
     used = (await l1.get_head()).number
     if await l1.get_nonce(sender, used) <= nonce:
-        return False
+        return None
     unused = max(0, used - RECENT_BLOCKS)
     if await l1.get_nonce(sender, unused) > nonce:
         for _ in range(OLD_RECEIPT_LOOKUPS):
             l1.switch_endpoint()
             if await find_receipt(l1, transactions) is not None:
-                return False
-        return True
+                return None
+        return "outcome_unknown"
     while used - unused > 1:
         middle = (unused + used) // 2
         unused, used = (unused, middle) if await l1.get_nonce(sender, middle) > nonce else (middle, used)
-    return {each.hash for each in transactions}.isdisjoint((await l1.get_block(used)).transactions)
+    mined = (await l1.get_block(used)).transactions
+    return None if any(each.hash in mined for each in transactions) else "replaced"
 
 
 async def transact(
@@ -216,7 +222,8 @@ async def transact(
 
     Raises:
         UnconfirmedError: The transaction may still be mined, and stays in the journal.
-        SequencerError: Nothing has been paid, except the gas of a transaction that reverted.
+        SequencerError: Nothing has been paid, except the gas of a transaction that reverted. After the reason
+            `outcome_unknown`, an earlier call may have paid.
     """
     signings = 0
     while True:
@@ -227,6 +234,8 @@ async def transact(
                     await _resume(l1, key, versions, journal, step)
             else:
                 versions, signings = [await prepare()], signings + 1
+                if await _is_mined(l1, versions[0]):
+                    raise L1Error(f"{l1.url} lags behind and reports a nonce that is used; try again", "stale_nonce")
                 journal.add(step, Signed(versions[0].hash, versions[0].raw))
                 is_stale = not await broadcast(l1, versions[0])
             return await wait_for_receipt(l1, versions, seconds)
@@ -235,9 +244,18 @@ async def transact(
         except L1Error as error:
             journal.discard(step)
             # A server that lags reports a nonce that is taken. A later replacement may be the user's own payment.
-            has_wrong_nonce = error.reason == "underpriced" or (is_stale and error.reason == "replaced")
+            has_wrong_nonce = error.reason in ("underpriced", "stale_nonce") or (
+                is_stale and error.reason == "replaced"
+            )
             if not has_wrong_nonce or signings >= MAX_SIGNINGS:
                 raise
+
+
+async def _is_mined(l1: L1Client, transaction: Transaction) -> bool:
+    """With the nonce of a server that lags, a new payment can have the same bytes as an earlier, equal one."""
+    with suppress(SequencerError):  # While geth builds its index, it answers with an error instead of null.
+        return await l1.get_receipt(transaction.hash) is not None
+    return False
 
 
 async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal: PaymentJournal, step: str) -> None:

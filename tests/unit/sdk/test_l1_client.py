@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import traceback
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 import trio
 from trio.testing import MockClock
@@ -15,15 +17,17 @@ from sequencer.api.l1_urls import redact_urls, resolve_urls
 from sequencer.node.home.config_file import ConfigError, parse_config
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.errors import LocalError, SequencerError, VerificationError
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.sdk.bridge import FeeBudget, L1Client, PaymentJournal
 from sequencer.sdk.bridge.journal import Signed
-from sequencer.sdk.bridge.l1 import Failure, Poller, classify_failure
+from sequencer.sdk.bridge.l1 import Failure, L1Error, Poller, classify_failure
 from sequencer.sdk.bridge.relayer import Turns
-from sequencer.sdk.bridge.transactions import Fees
+from sequencer.sdk.bridge.transactions import Fees, transact
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
 URL = "http://user:SECRET1@a:1/v2/SECRET2?key=SECRET3"
+KEY = bytes(31) + b"\1"
 
 
 def serve(monkeypatch: pytest.MonkeyPatch, answer: Callable[[str, str], object]) -> list[tuple[str, str]]:
@@ -100,6 +104,20 @@ async def test_errors_omit_the_secrets_that_a_server_quotes(monkeypatch: pytest.
     assert ("http://a:1" in shown, "SECRET" in shown) == (True, False)
 
 
+async def test_log_of_the_http_library_omits_the_secrets_that_the_server_receives(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def answer(_self: object, request: httpx.Request) -> httpx.Response:
+        assert (request.url.raw_path, "authorization" in request.headers) == (b"/v2/SECRET2?key=SECRET3", True)
+        return httpx.Response(200, stream=httpx.ByteStream(b'{"id": 1, "result": "0x1"}'))
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer)
+    with caplog.at_level(logging.INFO, "httpx"):
+        async with L1Client(URL, attempts=1) as l1:
+            assert await l1.get_chain_id() == 1
+    assert ("http://a:1" in caplog.text, "SECRET" in caplog.text) == (True, False)
+
+
 @pytest.mark.parametrize("line", [f'url = "{URL}', 'url = "htp://a/SECRET"', 'url = "http://a:SECRET/"'])
 def test_invalid_setting_is_reported_without_the_url(line: str) -> None:
     with pytest.raises(ConfigError) as raised:
@@ -138,6 +156,51 @@ def test_journal_survives_its_process_and_admits_one_at_a_time(tmp_path: Path) -
         assert journal.get("deposit") == [b"raw"]
         journal.clear()
     assert not list(tmp_path.iterdir())
+
+
+def make_payment(nonce: int) -> Transaction:
+    return sign_transaction(Transaction(chain_id=1, nonce=nonce, gas=21_000, to=bytes(20), value=1), KEY)
+
+
+async def test_payment_with_the_bytes_of_an_earlier_one_is_signed_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    earlier, fresh = make_payment(0), make_payment(1)
+    offers, mined = [earlier, fresh], {earlier.hash}
+
+    async def call(_self: Endpoint, method: str, parameters: list[bytes]) -> object:
+        if method == "eth_sendRawTransaction":
+            mined.update(each.hash for each in (earlier, fresh) if each.raw == parameters[0])
+            return "0x"
+        if method != "eth_getTransactionReceipt":
+            return "0x1"
+        receipt = {"blockNumber": "0x1", "status": "0x1", "gasUsed": "0x1", "logs": list[object]()}
+        return {**receipt, "transactionHash": "0x" + parameters[0].hex()} if parameters[0] in mined else None
+
+    async def prepare() -> Transaction:
+        return offers.pop(0)
+
+    monkeypatch.setattr(Endpoint, "call", call)
+    async with L1Client("http://a") as l1:
+        assert (await transact(l1, KEY, prepare, PaymentJournal(), "pay")).transaction_hash == fresh.hash
+
+
+async def test_old_payment_whose_receipt_is_pruned_is_not_reported_as_unpaid(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
+) -> None:
+    head = {"number": "0x1000", "hash": "0x", "timestamp": "0x1", "baseFeePerGas": "0x1", "transactions": list[str]()}
+    serve(
+        monkeypatch,
+        lambda _, method: {"eth_getBlockByNumber": head, "eth_getTransactionReceipt": None}.get(method, "0x1"),
+    )
+    journal, payment = PaymentJournal(), make_payment(0)
+    journal.add("pay", Signed(payment.hash, payment.raw))
+
+    async def prepare() -> Transaction:
+        pytest.fail("signed a second payment")
+
+    async with L1Client("http://a") as l1:
+        with pytest.raises(L1Error, match="may have been mined") as raised:
+            await transact(l1, KEY, prepare, journal, "pay")
+    assert raised.value.reason == "outcome_unknown"
 
 
 def test_replacement_exceeds_both_fees_even_if_the_suggested_tip_is_zero() -> None:
