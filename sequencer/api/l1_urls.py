@@ -19,7 +19,8 @@ MIN_SECRET_LENGTH = 6
 """Shorter parts of a URL, such as `v2`, are no keys, and removing them would garble messages."""
 
 _REFERENCE = re.compile(r"env:[A-Za-z_]\w*|file:(?!//).+")
-_URL = re.compile(r"(?i)(\b[a-z][a-z0-9+]*://)(?:[^\s/,]*@)?([^\s/?#,'\"]*)[^\s,'\"]*")
+_URL = re.compile(r"(?i)(\b[a-z][a-z0-9+]*://)(?:[^\s/,]*@)?([^\s/?#,'\"]*)(?:[^\s,'\"]|['\"]+(?=[\w/%~-]))*")
+"""A quotation mark ends a URL, unless more of a path follows it."""
 
 
 def split_urls(text: str) -> list[str]:

@@ -125,6 +125,10 @@ def test_invalid_setting_is_reported_without_the_url(line: str) -> None:
     assert "SECRET" not in str(raised.value)
 
 
+def test_apostrophe_in_a_path_is_redacted_with_it_but_a_closing_one_is_kept() -> None:
+    assert redact_urls("cannot use 'http://a:1/v2/x'SECRET' now") == "cannot use 'http://a:1' now"
+
+
 def test_urls_come_from_the_environment_and_from_files(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PROVIDERS", "https://b/key,https://c")
     (tmp_path / "urls").write_text(f"{URL}\n")
