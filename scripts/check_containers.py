@@ -108,13 +108,14 @@ class Network:
                 run("nsenter", f"--net=/run/netns/{name}", "ip", *setting.split())
             image = "sequencer" if "build" in self.services[name] else "prometheus"
             self._containers[name] = run(*images.command, "from", f"localhost/{image}")
+            Path(run(*images.command, "mount", self._containers[name]), "etc/hosts").touch()
         # Docker gives a new volume the owner of the directory that it hides.
         data = Path(run(*images.command, "mount", self._containers["init"]), "data").stat()
         os.chown(volume, data.st_uid, data.st_gid)
 
     def wrap(self, name: str, command: list[str]) -> list[str]:
         """Return the command that runs `command` in a service's container."""
-        volumes = [f"--volume={self._hosts}:/etc/hosts"]
+        volumes = ["--no-hosts", f"--volume={self._hosts}:/etc/hosts"]  # buildah's own file would hide it at random.
         for entry in self.services[name]["volumes"]:
             source, target = entry.split(":", 1)
             volumes.append(
