@@ -138,12 +138,12 @@ def _update(
 
     from sequencer.protocol.crypto.signatures import verify_ed25519
     from sequencer.protocol.light import LightClient, TrustedEpoch
-    from sequencer.protocol.light.trust import is_development_network
+    from sequencer.protocol.light.trust import is_seeded
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
     from sequencer.sdk.transport import Endpoint
 
     archive = open_archive(directory)
-    if is_development_network(genesis) and (newest := archive.get(archive.end - 1)) is not None:
+    if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
         # Every devnet with the same seed has this chain id, but its own history.
         page = call_node(url, "seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
         if [each["digest"] for each in page] != ["0x" + newest.commitment.digest.hex()]:

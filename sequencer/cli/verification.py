@@ -43,7 +43,7 @@ from sequencer.protocol.light import (
 from sequencer.protocol.light.chain import VerifiedBlock
 from sequencer.protocol.light.client import DEFAULT_MAX_AGE_SECONDS, MemoryArchive, check_age
 from sequencer.protocol.light.receipts import get_transaction_hashes
-from sequencer.protocol.light.trust import is_development_network
+from sequencer.protocol.light.trust import is_seeded
 from sequencer.protocol.primitives import Digest, Epoch, RollupId
 from sequencer.sdk.epoch_sync import get_time_ms
 
@@ -118,7 +118,7 @@ class OfflineVerifier:
         self._source = None if epochs is None else open_archive(epochs)
         self._max_age_seconds = max_age_seconds
         # The saved heights of a development network may be those of another run with the same seed.
-        is_other_run = epochs is None and is_development_network(genesis)
+        is_other_run = epochs is None and is_seeded(genesis)
         self._checker = LightClient(genesis, verify_ed25519) if is_other_run else self.light
         self._follow(0)
 

@@ -254,6 +254,12 @@ class ItemRules:
     """The external rollups that an execution client runs, by chain id (A36)."""
     l1: L1Config | None = None
     max_item_gas: int = Parameters().evm_max_item_gas
+    is_development: bool = False
+
+    @property
+    def allows_state_edits(self) -> bool:
+        """Whether state edits, snapshots and impersonation are valid. They would unbalance an L1's deposits (A43)."""
+        return self.is_development and self.l1 is None
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
@@ -274,6 +280,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
     """The stake accounts that may validate besides those of `validators`. None opens staking to all accounts (K1)."""
     predecessor: Predecessor | None = None
     """Set if the network continues another one."""
+    is_development: bool = False
+    """Whether the EVM rollups follow the rules of a development chain, on which anyone can do anything (A43)."""
 
     def validate(self) -> None:
         if self.scheme != SCHEME:
@@ -352,6 +360,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.has_execution_client},
             self.l1,
             self.parameters.evm_max_item_gas,
+            self.is_development,
         )
 
     @property

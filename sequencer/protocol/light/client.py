@@ -16,7 +16,7 @@ from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import LocalError, PeerError, SequencerError, UnknownEpochError, VerificationError
 from sequencer.protocol.light.chain import VerifiedBlock
-from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry, is_development_network
+from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry, is_seeded
 from sequencer.protocol.primitives import Epoch, Height
 from sequencer.protocol.signing import SignatureKind
 
@@ -211,7 +211,7 @@ class LightClient:
 
         Block time can stand still on a development network, so there the age is relative to the newest verified block.
         """
-        now_ms = max(self._newest_time_ms, 0 if is_development_network(self.genesis) else now_ms)
+        now_ms = max(self._newest_time_ms, 0 if is_seeded(self.genesis) else now_ms)
         check_age(block, now_ms, max_age_seconds)
 
 

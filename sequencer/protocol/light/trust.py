@@ -38,14 +38,14 @@ class TrustedEpoch(NamedTuple):
         return f"{self.epoch}:0x{self.digest.hex()}"
 
 
-def is_development_network(genesis: Genesis) -> bool:
+def is_seeded(genesis: Genesis) -> bool:
     """Return whether the genesis has a made-up time. Its keys derive from a seed, so they protect nothing anyway."""
     return genesis.time_ms <= DEVELOPMENT_TIME_MS
 
 
 def get_trusting_period_ms(genesis: Genesis) -> float:
     """Return how long after the end of its epoch a committee is trusted. It is infinite on a development network."""
-    return math.inf if is_development_network(genesis) else genesis.parameters.unbonding_ms * 2 // 3
+    return math.inf if is_seeded(genesis) else genesis.parameters.unbonding_ms * 2 // 3
 
 
 def compute_trust_expiry(genesis: Genesis, epoch: Epoch, get_change: Callable[[Epoch], EpochChange | None]) -> float:

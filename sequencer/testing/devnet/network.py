@@ -84,6 +84,8 @@ class DevnetConfig:
     """The `--l1` option. With an L1, all ether on embedded rollups comes from deposits."""
     freeze_delay: int | None = None
     """The `--freeze-delay` option."""
+    is_development: bool = False
+    """Whether the genesis admits test controls (A43)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +167,7 @@ def make_genesis(
         fee_balances=make_fee_balances(accounts, [*funded, *gateways], [each.account for each in validators]),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
+        is_development=config.is_development,
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)

@@ -139,6 +139,7 @@ class Genesis:
     l1: L1Config | None = None
     allowed_validators: Annotated[tuple[Address, ...], Range(0, 1_024)] | None = ()
     predecessor: Predecessor | None = None
+    is_development: bool = False
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]

@@ -78,6 +78,7 @@ const genesis = c.struct({
   l1: c.nullable(c.struct({ chainId: c.u64, contract: c.bytes(20), firstEpoch: c.u32 })),
   allowedValidators: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
   predecessor: c.nullable(predecessor),
+  isDevelopment: c.bool,
 });
 
 export type Rollup = c.Decoded<typeof rollup>;
