@@ -84,6 +84,9 @@ def join_genesis(
         remedy = "pass --full-node or --candidate to join, or --keys first to become a member of a new genesis"
         raise CommandError(f"--genesis: {home} has no {MEMBER_FILE}; {remedy}")
     genesis, own = read_genesis(genesis_file), read_members([home / MEMBER_FILE])[0]
+    if genesis.is_development:
+        problem = f"{genesis_file} is a development genesis, whose test controls let anyone change any account"
+        raise VerificationError(f"{problem}; ask for one from `sequencer init`", check="genesis.development")
     members = read_members([genesis_file.with_name(MEMBERS_FILE)])
     count = len(genesis.validators) + sum(len(rollup.executors) for rollup in genesis.rollups)
     if own not in members or len(members) != count or not all(_is_listed(member, genesis) for member in members):

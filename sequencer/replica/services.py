@@ -38,7 +38,9 @@ class Services:
         genesis, size, index = config.genesis, committee.size, config.find_member(committee)[0]
         self.follower = follower
         self._has_l1 = genesis.l1 is not None
-        self.mempool = Mempool(genesis.parameters, size, None, engine, None, config.is_gossip_enabled)
+        self.mempool = Mempool(
+            genesis.parameters, size, None, engine, None, config.is_gossip_enabled, genesis.is_development
+        )
         self.screen = ItemScreen(genesis.chain_id, self.mempool.by_bytes, self.mempool.check_header)
         self.checks = ItemChecks(self.mempool.by_bytes, size)
         self._delivery_inclusion = RankedInclusion(None, size, None, DELIVERY_HEIGHTS_PER_RANK)

@@ -71,6 +71,26 @@ def devnet(
     ] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
     port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
+    host: Annotated[
+        str | None, Option(metavar="ADDRESS", help="Serve RPC on this address, such as 0.0.0.0 (default 127.0.0.1).")
+    ] = None,
+    allow_origin: Annotated[
+        list[str] | None,
+        Option(metavar="ORIGIN", help="Let web pages of this origin call the nodes and control the chain. Repeatable."),
+    ] = None,
+    settings: Annotated[
+        list[str] | None,
+        Option(
+            "--set", metavar="NAME=VALUE", help="Change a setting of every node, such as log.level=debug. Repeatable."
+        ),
+    ] = None,
+    profile: Annotated[
+        Literal["development", "public"] | None,
+        Option(
+            help="The default, development, has test controls and high limits, and keeps all history. "
+            "With public, the nodes have the limits and the retention of a real network."
+        ),
+    ] = None,
     seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
     archive: Archive = False,
     retain: Retain = None,
@@ -110,8 +130,8 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1 or
-    --seed.
+    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
+    --profile or --seed.
     """
     from sequencer.testing.devnet.temporary import temporary_directory
 
@@ -153,6 +173,7 @@ def devnet(
             parameters=tuple(param or ()),
             l1=l1,
             freeze_delay=freeze_delay,
+            is_development=profile != "public",
         )
         if archive:
             reject_options("cannot be used with --archive", retain=retain, retain_bytes=retain_bytes)
@@ -168,6 +189,9 @@ def devnet(
             retain_bytes=retain_bytes,
             retain_heights=retain,
             mutant=mutant or "",
+            host=host,
+            allowed_origins=tuple(origin.lower().rstrip("/") for origin in allow_origin or ()),
+            settings=tuple(settings or ()),
         )
         load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
         is_resumed = is_devnet(directory)
@@ -182,6 +206,7 @@ def devnet(
                 config.parameters,
                 l1,
                 freeze_delay,
+                profile,
             )
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)

@@ -37,6 +37,10 @@ class JsonReporter:
     warning: str | None = None
     """Goes to stderr once the devnet is ready."""
 
+    @property
+    def shows_transactions(self) -> bool:
+        return False  # A program can read the receipts itself.
+
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         if self.warning:
             print_diagnostic(self.warning)
@@ -67,9 +71,12 @@ class TextReporter:
     """Shown in the banner, for example `seed 42` or `resumed`."""
     warning: str | None = None
     """Follows the banner, where it cannot scroll out of sight."""
+    shows_transactions: bool = False
     _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+        self.shows_transactions = ready["profile"] == "development"
+        self._log.shows_idle = not self.shows_transactions
         print_line(f"sequencer {__version__} devnet ({self.key_source}), ready in {seconds:.1f} s", "bold")
         for title, fields in _make_banner_sections(ready):
             if fields:
@@ -77,6 +84,8 @@ class TextReporter:
                 print_result(fields, indent="  ")
         if self.warning:
             print_diagnostic(f"\n{self.warning}", "yellow")
+        if ready["is_exposed"]:
+            print_diagnostic("\nwarning: anyone who can reach the RPC ports controls this devnet", "yellow")
         print_line("\nPress Ctrl-C to stop.\n")
 
     def on_block(self, summary: BlockSummary) -> None:

@@ -81,7 +81,7 @@ class RequestGuard:
             if self._is_devnet and request["path"].startswith(EVM_PATH_PREFIX) and re.fullmatch(LOCAL_ORIGINS, origin):
                 continue
             if origin not in (f"http://{host}", f"https://{host}") and self._origins.isdisjoint((origin, "*")):
-                raise _forbid("Origin", origin, "rpc.cors_origins")
+                raise self._forbid("Origin", origin, "rpc.cors_origins", "--allow-origin ORIGIN")
         if request.headers.get("expect", "100-continue").lower() != "100-continue":
             raise HttpError(417, "Expect: only 100-continue is supported")
 
@@ -91,12 +91,12 @@ class RequestGuard:
             raise HttpError(400, "Host: must be a name or an IP address, with an optional port")
         # DNS rebinding needs a name, so any IP address is safe.
         if self._hosts.isdisjoint((match[1].rstrip("."), "*")) and _parse_ip(host) is None:
-            raise _forbid("Host", match[1], "rpc.allowed_hosts")
+            raise self._forbid("Host", match[1], "rpc.allowed_hosts", """--set 'rpc.allowed_hosts=["NAME"]'""")
 
-
-def _forbid(header: str, value: str, setting: str) -> HttpError:
-    message = f"{header}: {value[:100]!r} is not allowed; add it to {setting} in the node's config.toml"
-    return HttpError(403, message, data={"setting": setting})
+    def _forbid(self, header: str, value: str, setting: str, devnet_option: str) -> HttpError:
+        remedy = f"by starting the devnet with {devnet_option}" if self._is_devnet else "in the node's config.toml"
+        message = f"{header}: {value[:100]!r} is not allowed; add it to {setting} {remedy}"
+        return HttpError(403, message, data={"setting": setting})
 
 
 def _parse_ip(text: str) -> IPv4Address | IPv6Address | None:

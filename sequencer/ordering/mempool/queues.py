@@ -112,7 +112,8 @@ def _get_max_successors(entry: MempoolEntry) -> int:
 class TransactionQueues:
     """The queues of all channels. The `find_*` methods select transactions for the caller to remove."""
 
-    def __init__(self, pacer: GasPacer) -> None:
+    def __init__(self, pacer: GasPacer, is_development: bool = False) -> None:
+        self._max_bytes_to_park = MAX_BYTES_PER_PAYER if is_development else MAX_BYTES_TO_PARK
         self._pacer = pacer
         self.entries: dict[Digest, MempoolEntry] = {}
         """In order of admission."""
@@ -123,7 +124,7 @@ class TransactionQueues:
         """Channels whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
         self._parked: OrderedDict[ChannelKey, None] = OrderedDict()
         """Channels that may have parked transactions, oldest first. No other channel has any."""
-        self.unpaid = UnpaidQuotas()
+        self.unpaid = UnpaidQuotas(MAX_BYTES_PER_PAYER) if is_development else UnpaidQuotas()
         self.filled: list[MempoolEntry] = []
         """The transactions that have stopped being gapped. The caller empties this list."""
         self._bytes = PayerTotals()
@@ -156,7 +157,7 @@ class TransactionQueues:
                 detail = "is already in use, and too many transactions compete with others; retry later"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             if entry.channels[key] > queue.first_unready:
-                limit = MAX_BYTES_TO_PARK
+                limit = self._max_bytes_to_park
         if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ready import read_published
@@ -53,6 +53,7 @@ class Devnet:
         full_nodes: int = 0,
         byzantine: Mapping[str, str] | None = None,
         options: Sequence[str] = (),
+        profile: Literal["development", "public"] = "public",
     ) -> None:
         """Describe the network. It starts when the `with` block is entered.
 
@@ -60,8 +61,10 @@ class Devnet:
             rollups: The value of `--rollups`, such as "alpha,evm-a:evm".
             byzantine: The behaviour of each Byzantine node, as for `--misbehave`.
             options: Further arguments of `sequencer devnet`.
+            profile: The value of `--profile`. The default differs from that of the command, because an experiment
+                with faults needs the limits and the genesis of a real network.
         """
-        self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes)]
+        self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
         if rollups is not None:
             self._arguments += ["--rollups", rollups]
         self.byzantine = dict(byzantine or {})

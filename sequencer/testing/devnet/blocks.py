@@ -48,6 +48,8 @@ class BlockSummary:
     """Executor certificates (verdicts, roots and heartbeats) and segments of the L1 inbox that took effect."""
     bundles: tuple[str, ...]
     """Short descriptions of multi-leg bundles decided in this block. Under load, most or all are omitted."""
+    transactions: tuple[str, ...] = ()
+    """A line for each Ethereum transaction, if the reporter shows them."""
 
     @property
     def is_empty(self) -> bool:
@@ -148,8 +150,12 @@ def format_block(timestamp: str, summary: BlockSummary) -> str:
 
 @dataclass(slots=True)
 class BlockLog:
-    """Formats at most `MAX_LINES_PER_SECOND` blocks per second and reports the rest as a count."""
+    """Formats at most `MAX_LINES_PER_SECOND` blocks per second and reports the rest as a count.
 
+    A block with descriptions of Ethereum transactions is always shown.
+    """
+
+    shows_idle: bool = True
     _window_start: float = float("-inf")
     _lines_in_window: int = 0
     _idle: int = 0
@@ -160,8 +166,10 @@ class BlockLog:
         """Return the lines to print for a block. `now` is monotonic time in seconds; `timestamp` is for display."""
         lines = self._open_window(now, timestamp)
         if summary.is_empty:
-            return lines + self._on_empty(summary, now, timestamp)
+            return lines + self._on_empty(summary, now, timestamp) if self.shows_idle else lines
         self._idle = 0
+        if summary.transactions:
+            return [*lines, format_block(timestamp, summary), *(f"    {line}" for line in summary.transactions)]
         if self._lines_in_window >= MAX_LINES_PER_SECOND:
             self._suppressed += 1
             return lines

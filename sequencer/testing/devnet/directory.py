@@ -21,13 +21,15 @@ from pathlib import Path
 
 import msgspec
 
-from p2p.addresses import MAX_PORT, is_peer_id
+from p2p.addresses import MAX_PORT, HostPort, is_peer_id
+from p2p.errors import ConfigurationError
 from p2p.sockets import describe_owner
 from sequencer.api.keys import write_key
 from sequencer.api.l1_urls import redact_urls
-from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig
-from sequencer.node.home.config_file import override
+from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig, Role
+from sequencer.node.home.config_file import ConfigError, edit_config, override, parse_config, render_config
 from sequencer.node.home.home import STATE_FILE, Home, get_p2p_addresses, read_home, write_config, write_home
+from sequencer.node.http.config import RpcConfig
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
@@ -37,6 +39,7 @@ from sequencer.testing.devnet.genesis.executors import get_executor_rollups
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
 from sequencer.testing.devnet.ports import find_free_addresses, is_port_free
+from sequencer.testing.devnet.profile import Profile, make_development_settings
 
 CONFIG_FILE = "devnet.json"
 L1_POLL_SECONDS = 1.0
@@ -69,6 +72,16 @@ class RunOptions:
     """The name of a deliberate bug that every node applies to itself."""
     l1_url: str | None = None
     is_archive: bool | None = None
+    host: str | None = None
+    """The address on which the RPC servers listen."""
+    allowed_origins: tuple[str, ...] = ()
+    """The origins of web pages that may call the nodes. Any entry replaces the previous list."""
+    settings: tuple[str, ...] = ()
+    """`NAME=VALUE` entries for every node's `config.toml`, which take precedence over the other options."""
+
+    @property
+    def is_pruned(self) -> bool:
+        return self.retain_heights is not None or self.retain_bytes is not None
 
 
 def is_devnet(directory: Path) -> bool:
@@ -88,7 +101,7 @@ def create(
     configs = make_configs(network)
     count = len(configs)
     configs += _make_full_node_configs(name_full_nodes(options.full_nodes), configs)
-    configs = apply_options(configs, network.genesis, options)
+    configs = apply_options(_apply_profile(configs, network.genesis, options), network.genesis, options)
     write_network(directory, network, configs[:count])
     for node in configs[count:]:
         keys = make_full_node_keys(config.seed, node.name)
@@ -139,6 +152,7 @@ def check_genesis_options(
     parameters: tuple[str, ...] = (),
     l1: str | None = None,
     freeze_delay: int | None = None,
+    profile: Profile | None = None,
 ) -> DevnetConfig:
     """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
@@ -147,7 +161,9 @@ def check_genesis_options(
         config = msgspec.json.decode(path.read_bytes(), type=DevnetConfig)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise DevnetError(f"{path} is invalid: {error}", "invalid_directory") from None
+    original_profile = "development" if config.is_development else "public"
     for option, original, matches in (
+        ("--profile", original_profile, profile in (None, original_profile)),
         ("--validators", config.validators, validators in (None, config.validators)),
         ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
         ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
@@ -197,7 +213,8 @@ def name_full_nodes(count: int) -> list[str]:
 def _add_full_nodes(directory: Path, validators: Sequence[Home], options: RunOptions) -> None:
     """Create any missing full node homes. The caller assigns their ports afterwards."""
     names = [name for name in name_full_nodes(options.full_nodes) if not (directory / name).exists()]
-    for config in _make_full_node_configs(names, [home.config for home in validators]):
+    configs = _make_full_node_configs(names, [home.config for home in validators])
+    for config in _apply_profile(configs, validators[0].genesis, options):
         keys = make_full_node_keys(None, config.name)
         write_home(directory / config.name, config, keys, validators[0].genesis, validators[0].accounts)
 
@@ -206,9 +223,18 @@ def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfi
     return [NodeConfig(name, P2pConfig(peers=get_public_addresses(validators))) for name in names]
 
 
+def _apply_profile(configs: Sequence[NodeConfig], genesis: Genesis, options: RunOptions) -> list[NodeConfig]:
+    """Only new nodes get the profile's settings, so that a resumed devnet keeps what its user has edited."""
+    settings = make_development_settings(options.is_pruned) if genesis.is_development else {}
+    return [override(config, settings) for config in configs]
+
+
 def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunOptions) -> list[NodeConfig]:
     """Assign ports and apply `options`. The previous RPC ports are reused if all of them are free."""
-    _check_options(options, [validator.name for validator in genesis.validators])
+    validators = [validator.name for validator in genesis.validators]
+    _check_options(options, validators)
+    if options.is_pruned and any(config.storage.archive for config in configs):
+        raise DevnetError("--retain, --retain-bytes: this devnet keeps all history; choose another --home", "usage")
     behaviours = parse_behaviours(options.behaviours, genesis)
     ports = tuple(config.rpc.listen.port for config in configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
@@ -216,7 +242,8 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     changed = []
     for config, port, spare in zip(configs, ports, find_free_addresses(len(configs)), strict=True):
         changes = {
-            "rpc.listen": replace(config.rpc.listen, port=port),
+            "rpc.listen": HostPort(options.host or config.rpc.listen.host, port),
+            "rpc.cors_origins": options.allowed_origins or None,
             "p2p.listen": None if config.p2p.listen.port else spare,
             "p2p.gossip": options.is_gossip_enabled,
             "p2p.allowed_peer_ids": tuple(dict.fromkeys(config.p2p.allowed_peer_ids + options.allowed_peer_ids)),
@@ -233,11 +260,37 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "devnet.accomplices": (),
             **behaviours.get(config.name, {}),
         }
-        changed.append(override(config, changes))
+        role: Role = "validator" if config.name in validators else "executor" if config.executor.rollup else "full node"
+        changed.append(_apply_settings(override(config, changes), role, options.settings))
     return changed
 
 
+def _apply_settings(config: NodeConfig, role: Role, entries: Sequence[str]) -> NodeConfig:
+    """Apply `NAME=VALUE` entries as `sequencer node config set` would. A table for another role is skipped."""
+    if not entries:
+        return config
+    text = render_config(config, role).encode()
+    try:
+        for entry in entries:
+            name, separator, value = entry.partition("=")
+            if not separator:
+                raise DevnetError(f"--set {entry}: expected NAME=VALUE, such as log.level=debug", "usage")
+            if (table := name.partition(".")[0]) == role or table not in ("validator", "executor"):
+                text = edit_config(text, name, value)
+        return parse_config(text, role)
+    except ConfigError as error:
+        raise DevnetError(f"--set: {error}", "usage") from None
+
+
 def _check_options(options: RunOptions, validators: Sequence[str]) -> None:
+    try:
+        RpcConfig(cors_origins=options.allowed_origins)
+    except ValueError as error:
+        raise DevnetError(f"--allow-origin: {str(error).partition(': ')[2]}", "usage") from None
+    try:
+        HostPort(options.host or "localhost", 0)
+    except ConfigurationError as error:
+        raise DevnetError(f"--host: {error}", "usage") from None
     unknown = sorted(set(options.disabled_lanes) - set(validators))
     if unknown:
         raise DevnetError(

@@ -46,6 +46,7 @@ from sequencer.testing.devnet.genesis.executors import (
 )
 from sequencer.testing.devnet.genesis.overrides import override_parameters, read_state_files
 from sequencer.testing.devnet.genesis.rollups import RANDOM_CHAIN_IDS, divide_state_quota, parse_rollups
+from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import load_vm
 from sequencer.vm.registry import BUILTIN_VMS
@@ -56,7 +57,7 @@ CLIENT_BLOCKING_HEIGHTS = 64
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 DEVNET_GAS_PER_SECOND = 100_000_000
-"""The gas rate and burst of each EVM rollup on a devnet."""
+"""The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 TOTAL_GAS_PER_SECOND = 10_000_000
 """The rate that all gas budgets of any other network share. One thread runs the slowest code at about 14 million."""
 DEFAULT_TIMING_VALIDATORS = 4
@@ -85,7 +86,7 @@ class DevnetConfig:
     freeze_delay: int | None = None
     """The `--freeze-delay` option."""
     is_development: bool = False
-    """Whether the genesis admits test controls (A43)."""
+    """Whether the genesis admits test controls (A43), and the nodes have the development profile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +150,9 @@ def make_genesis(
     parameters = _scale_timing(config.validators)
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
-    if config.has_public_keys:
+    if config.is_development:
+        parameters = replace(parameters, **DEVELOPMENT_PARAMETERS)
+    elif config.has_public_keys:
         parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
     else:
         # Encrypted bundles have a budget besides those of the rollups (A34).

@@ -234,7 +234,8 @@ async def wait_until_listening(child: NodeProcess) -> None:
             f"{child.name} failed to start: {report.get('message') or read_log_tail(child.home)}",
             report.get("error", "node_failed"),
         )
-    child.rpc = report["rpc"]
+    # A node that listens on all interfaces reports an address that not every client can dial.
+    child.rpc = report["rpc"].replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
 
 
 async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:

@@ -21,9 +21,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def devnet(request: pytest.FixtureRequest) -> Iterator[Devnet]:
-    """Run a new `Devnet` for one test, with the arguments of `@pytest.mark.devnet(...)` if it is present."""
+    """Run a new `Devnet` for one test, with the arguments of `@pytest.mark.devnet(...)` if it is present.
+
+    The profile is "development" unless the marker names another.
+    """
     from sequencer.testing.devnet.api import Devnet
 
     marker = request.node.get_closest_marker("devnet")
-    with Devnet(*marker.args, **marker.kwargs) if marker else Devnet() as network:
+    arguments, keywords = (marker.args, marker.kwargs) if marker else ((), {})
+    with Devnet(*arguments, **{"profile": "development", **keywords}) as network:
         yield network

@@ -39,6 +39,8 @@ def make_ready(
         "control": control,
         "dashboard": f"{control}/dashboard",
         "chain_id": "0x" + genesis.chain_id.hex(),
+        "profile": "development" if genesis.is_development else "public",
+        "is_exposed": not all(home.config.rpc.listen.is_loopback for home in homes),
         "genesis": str(directory / GENESIS_FILE),
         "rollups": [_describe_rollup(each, executor_urls.get(each.name, children[0].rpc)) for each in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.is_validator],

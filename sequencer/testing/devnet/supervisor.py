@@ -11,7 +11,7 @@ import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -47,12 +47,14 @@ from sequencer.testing.devnet.process import (
     wait_until_listening,
     wait_until_ready,
 )
+from sequencer.testing.devnet.transactions import describe_transactions
 
 RETRY_SECONDS = 1.0
 EXIT_POLL_SECONDS = 0.5
 MAX_REQUESTS_PER_SECOND = 3
-"""Limit on requests for the legs of bundles. Everything else in the output comes from the block stream."""
+"""Limit on requests for the legs of bundles. """
 REQUEST_TIMEOUT_SECONDS = 2.0
+RECEIPTS_TIMEOUT_SECONDS = 10.0
 CONTROL_CONFIG = RpcConfig(limits=RpcLimits(max_connections=64, max_request_seconds=2 * LISTEN_TIMEOUT_SECONDS))
 """The control server has a free loopback port, and enough time for a request to restart a node."""
 
@@ -75,6 +77,10 @@ class Totals:
 
 class Reporter(Protocol):
     """Presents devnet events to the user."""
+
+    @property
+    def shows_transactions(self) -> bool:
+        """Whether summaries should describe Ethereum transactions, which takes further requests."""
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         """Report the contents of the ready file and the startup time."""
@@ -242,7 +248,8 @@ class Supervisor:
                 try:
                     async with aclosing(client.follow_final(self._height + 1)) as blocks:
                         async for block in blocks:
-                            self._report_block(summarizer.summarize(block, await self._fetch_legs(client, block)))
+                            summary = summarizer.summarize(block, await self._fetch_legs(client, block))
+                            self._report_block(replace(summary, transactions=await self._describe(client, block)))
                 except SequencerError as error:
                     oldest = error.data.get("oldest_height") if isinstance(error, ResponseError) else None
                     if isinstance(oldest, int) and oldest > self._height + 1:
@@ -260,6 +267,13 @@ class Supervisor:
                 return {entry.id: entry.leaves for entry in response.rollups if entry.id != SYSTEM_NAMESPACE}
             client.switch_endpoint()
         return {}
+
+    async def _describe(self, client: Client, block: FinalBlock) -> tuple[str, ...]:
+        """Return the log lines of a block's Ethereum transactions, or nothing if no node serves them in time."""
+        if self.reporter.shows_transactions:
+            with suppress(SequencerError), trio.move_on_after(RECEIPTS_TIMEOUT_SECONDS):
+                return tuple(await describe_transactions(client.call, self.homes[0].genesis, block))
+        return ()
 
     def _report_block(self, summary: BlockSummary) -> None:
         self._height = summary.height

@@ -57,6 +57,10 @@ def test_genesis_with_an_executor_or_validator_that_the_members_omit_is_refused(
         assert "members.json" in ceremony.join(code=1, **changes)["message"]
 
 
+def test_development_genesis_is_refused(ceremony: Ceremony) -> None:
+    assert "development genesis" in ceremony.join(code=1, is_development=True)["message"]
+
+
 def test_result_shows_the_choices_with_which_a_coordinator_could_take_over_later(ceremony: Ceremony) -> None:
     result = ceremony.join(
         allowed_validators=(STRANGER,),

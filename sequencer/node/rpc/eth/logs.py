@@ -13,7 +13,9 @@ from sequencer.protocol.ethereum.block import Log, compute_bloom_bits
 MAX_BLOCK_RANGE = 100_000
 """Limit on the blocks with logs that one query spans."""
 MAX_RESULT_BYTES = 4 << 20
-"""The estimated size of the JSON at which a search stops. It is about 6,000 token transfers."""
+"""The estimated size of the JSON at which a search stops, unless `max_response_bytes` is higher. It is about 6,000
+token transfers.
+"""
 MAX_BLOOM_ALTERNATIVES = 128
 """Hashing more alternatives would take long, and most Bloom filters would match one of them anyway."""
 _LOG_JSON_BYTES = 600
@@ -60,7 +62,7 @@ async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tupl
             logs, added = await run_on_block(block, matcher.collect)
             found += logs
             size += added
-            if size > MAX_RESULT_BYTES:
+            if size > max(MAX_RESULT_BYTES, chain.limits.max_response_bytes):
                 return found, block.header.number + 1
     return found, start
 

@@ -16,9 +16,11 @@ from sequencer.node.home.config import DevnetFaultsConfig
 from sequencer.node.home.config_file import ConfigError, override
 from sequencer.node.home.home import change_setting, compute_peer_ids, get_p2p_addresses, read_home
 from sequencer.node.home.identity import find_executor_identity, make_network_config
+from sequencer.node.http.limits import RpcLimits
 from sequencer.testing.devnet.directory import RunOptions, create, resume
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 
 OPTIONS = RunOptions(0, "os", True, (), ())
 PEER_ID = "12D3KooWGXKVpoxHAXg1sRPyz5u3CaD6YZnWRT5Eg3f6zSyxKrjk"
@@ -42,6 +44,10 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--validators", "0"], "--validators"),
         (["--disable-lane", "val9"], "--disable-lane val9"),
         (["--retain", "0"], "--retain"),
+        (["--allow-origin", "example.org"], "--allow-origin"),
+        (["--host", "no host"], "--host"),
+        (["--set", "log.level"], "NAME=VALUE"),
+        (["--set", "log.levl=debug"], "did you mean log.level"),
         (["--retain-bytes", "5"], "--retain-bytes"),
     ],
 )
@@ -103,6 +109,26 @@ def test_resume_reuses_rpc_ports_and_applies_new_options(tmp_path: Path) -> None
     assert [home.config.storage.durability for home in resumed] == ["fsync", "fsync"]
 
 
+def test_development_nodes_keep_all_history_unless_a_retention_is_set(tmp_path: Path) -> None:
+    config = replace(CONFIG, is_development=True)
+    create(tmp_path / "all", config, OPTIONS)
+    homes = resume(tmp_path / "all", replace(OPTIONS, full_nodes=1))
+    assert [(home.config.storage.archive, home.config.rpc.limits) for home in homes] == [(True, DEVELOPMENT_LIMITS)] * 3
+    with pytest.raises(DevnetError, match="--retain"):
+        resume(tmp_path / "all", replace(OPTIONS, retain_heights=5))
+    assert not create(tmp_path / "some", config, replace(OPTIONS, retain_heights=5))[0].config.storage.archive
+    public = create(tmp_path / "public", CONFIG, OPTIONS)[0].config
+    assert (public.storage.archive, public.rpc.limits) == (False, RpcLimits())
+
+
+def test_settings_override_the_profile_on_the_nodes_that_have_them(tmp_path: Path) -> None:
+    settings = ("rpc.limits.max_requests=7", "validator.record_wire=true")
+    options = replace(OPTIONS, full_nodes=1, settings=settings, host="0.0.0.0")
+    nodes = [home.config for home in create(tmp_path, replace(CONFIG, is_development=True), options)]
+    assert {(node.rpc.limits.max_requests, node.rpc.listen.host) for node in nodes} == {(7, "0.0.0.0")}
+    assert [node.validator.record_wire for node in nodes] == [True, True, False]
+
+
 def test_resume_keeps_edited_settings(tmp_path: Path) -> None:
     change_setting(create(tmp_path, CONFIG, OPTIONS)[0].path, "log.level", "debug")
     resumed = resume(tmp_path, RunOptions(0, None, None, (), ()))[0].config
@@ -115,6 +141,7 @@ def test_resume_keeps_edited_settings(tmp_path: Path) -> None:
         (["--validators", "4"], "conflicting_option"),
         (["--rollups", "alpha,beta,gamma"], "conflicting_option"),
         (["--seed", "0"], "conflicting_option"),
+        (["--profile", "development"], "conflicting_option"),
         (["--retain", "100"], "port_busy"),
         (["--validators", "2", "--rollups", "alpha:transfer", "--seed", "1"], "port_busy"),
         ([], "port_busy"),

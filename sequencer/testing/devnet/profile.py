@@ -1,0 +1,46 @@
+"""The development profile, with which a devnet serves one trusted user instead of the public.
+
+It raises the gas budgets and the RPC limits beyond what Ethereum tools use by default, and keeps all history. The
+other profile, *public*, leaves a devnet with the limits of a node from `sequencer init`.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Literal, TypeAlias
+
+from sequencer.node.http.limits import RpcLimits
+
+Profile: TypeAlias = Literal["development", "public"]
+
+DEVELOPMENT_PARAMETERS: dict[str, Any] = {
+    "evm_gas_per_second": 10**9,
+    "evm_gas_burst": 10**9,
+    "evm_max_item_gas": 100_000_000,
+}
+"""The base fee rises only above half of this rate. The cap on an item still ends an infinite loop within seconds."""
+DEVELOPMENT_LIMITS = RpcLimits(
+    cpu_share=1.0,
+    max_connections=4_096,
+    max_idle_seconds=600.0,  # A client that reuses a connection just as the node closes it sees a reset.
+    max_request_seconds=300.0,
+    max_write_seconds=60.0,
+    max_body_bytes=32 << 20,
+    body_budget_bytes=256 << 20,
+    max_requests=4_096,
+    max_streams=1_024,
+    max_streams_per_address=1_024,
+    stream_rate_per_second=1e7,
+    rate_per_second=1e6,
+    rate_burst=1e7,
+    max_batch_calls=10_000,
+    max_response_bytes=32 << 20,
+    max_call_gas=500_000_000,
+    max_trace_bytes=256 << 20,
+)
+CONTAINER_HOSTS = ("host.docker.internal", "host.containers.internal")
+"""The names by which containers reach their host. Nobody can register them, so they do not allow DNS rebinding."""
+
+
+def make_development_settings(is_pruned: bool) -> dict[str, object]:
+    """Return the settings of a new node by their paths. It is an archive node unless the user has set a retention."""
+    return {"rpc.limits": DEVELOPMENT_LIMITS, "rpc.allowed_hosts": CONTAINER_HOSTS, "storage.archive": not is_pruned}
