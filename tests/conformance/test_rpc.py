@@ -20,7 +20,7 @@ from tests.support.devnet import start_devnet
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as devnet:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1", "--profile", "public") as devnet:
         yield devnet.ready["rpc"]
 
 

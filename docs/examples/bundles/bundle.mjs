@@ -40,7 +40,8 @@ export async function sendBundle(legs, { validSeconds = 120 } = {}) {
 
   // Every leg signs a hash of the whole bundle, which makes it invalid anywhere else.
   const { timestamp, baseFeePerGas } = await legs[0].client.getBlock();
-  const validUntil = timestamp + BigInt(validSeconds);
+  const now = BigInt(Math.floor(Date.now() / 1000)); // The latest block of an idle devnet can be much older.
+  const validUntil = (timestamp > now ? timestamp : now) + BigInt(validSeconds);
   const bound = txs.map((tx) => ({ ...tx, to: tx.to ?? "0x", dataHash: keccak256(tx.data) }));
   const binding = keccak256(encodeAbiParameters(BINDING, [await request("seq_networkId"), validUntil, zeroHash, bound]));
   const accessList = [{ address: MARKER, storageKeys: [binding] }];
