@@ -9,6 +9,8 @@ calls         runs unsigned transactions and estimates their gas
 simulation    runs bundles without submitting them
 debug_traces  traces in geth's format
 parity_traces traces in Parity's format
+otterscan     blocks and transactions in Otterscan's format
+address_search finds the transactions of an address, for Otterscan
 tracing       replays blocks and bounds the size of traces
 scheduling    runs the EVM in slices, within a client's CPU budget
 logs          searches for logs

@@ -94,7 +94,7 @@ class Chain:
             blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
         if end > numbers.start:
             return blocks, end
-        if derived is None and (state := await self._read_state(end)) is not None:
+        if derived is None and (state := await self.read_state(end)) is not None:
             derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no segment.
         if derived is None:
             message = f"pruned history unavailable: this node does not have block {end}; {_name_remedy(self.genesis)}"
@@ -115,7 +115,8 @@ class Chain:
     def _is_in_genesis(self, number: int) -> bool:
         return number == 0 and self.genesis.predecessor is None
 
-    async def _read_state(self, number: int) -> StateTree | None:
+    async def read_state(self, number: int) -> StateTree | None:
+        """Return the state after a block up to the head, or None if the node does not have it."""
         if self._is_in_genesis(number):
             return self._genesis_state
         return await self.backend.read_state(self.rollup.id, number)
@@ -130,6 +131,6 @@ class Chain:
         number = self.resolve_number(block)
         if number > self.head.number:
             raise make_error("header not found")
-        if (state := await self._read_state(number)) is None:
+        if (state := await self.read_state(number)) is None:
             raise make_missing_state_error(number, self.genesis)
         return state

@@ -11,12 +11,24 @@ from msgspec import Struct
 from sequencer import __version__
 from sequencer.api import ethereum as api
 from sequencer.api import ethereum_traces as traces
+from sequencer.api import otterscan as ots
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, Method, NoParams
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
-from sequencer.node.rpc.eth import calls, debug_traces, fees, logs, parity_traces, queries, simulation, submission
+from sequencer.node.rpc.eth import (
+    address_search,
+    calls,
+    debug_traces,
+    fees,
+    logs,
+    otterscan,
+    parity_traces,
+    queries,
+    simulation,
+    submission,
+)
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.filters import FilterTable
@@ -96,6 +108,19 @@ class Endpoint:
             ("trace_call", traces.TraceCallParams, partial(parity_traces.trace_call, slots)),
             ("trace_callMany", traces.TraceCallsParams, partial(parity_traces.trace_calls, slots)),
             ("trace_rawTransaction", traces.TraceRawParams, partial(parity_traces.trace_raw_transaction, slots)),
+            ("erigon_getHeaderByNumber", api.BlockParams, otterscan.get_header),
+            ("ots_getApiLevel", NoParams, partial(_get_constant, otterscan.API_LEVEL)),
+            ("ots_hasCode", api.AccountParams, otterscan.has_code),
+            ("ots_getBlockDetails", api.BlockParams, otterscan.get_block_details),
+            ("ots_getBlockDetailsByHash", api.BlockParams, otterscan.get_block_details),
+            ("ots_getBlockTransactions", ots.BlockPageParams, otterscan.get_block_transactions),
+            ("ots_traceTransaction", api.HashParams, partial(otterscan.trace_transaction, slots)),
+            ("ots_getInternalOperations", api.HashParams, partial(otterscan.list_operations, slots)),
+            ("ots_getTransactionError", api.HashParams, partial(otterscan.get_error, slots)),
+            ("ots_searchTransactionsBefore", ots.SearchParams, partial(address_search.search_before, slots)),
+            ("ots_searchTransactionsAfter", ots.SearchParams, partial(address_search.search_after, slots)),
+            ("ots_getTransactionBySenderAndNonce", ots.NonceParams, address_search.find_by_nonce),
+            ("ots_getContractCreator", ots.ContractParams, partial(address_search.find_creator, slots)),
         )
         network_methods: list[tuple[Method[Any, Any], _Function]] = [
             (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),

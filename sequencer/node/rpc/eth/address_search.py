@@ -1,0 +1,159 @@
+"""Otterscan's searches by address. The node has no index of addresses, so they bisect states or replay blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from msgspec import Raw
+
+from sequencer.api import otterscan as api
+from sequencer.api.encoding import encode_json, to_hex
+from sequencer.api.errors import RpcError
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
+from sequencer.node.rpc.eth.otterscan import Frame, format_dated_receipt, list_frames, make_frame_tracer
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing import Recorder, encode, require_block
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account, read_account
+
+STEPS_PER_CPU_SECOND = 2_000
+"""Converts the CPU time that one request may use into a number of steps. Reading a block is one step."""
+MAX_STEPS = 25_000
+REPLAY_STEPS = 10
+"""The cost of replaying a transaction, apart from its gas."""
+GAS_PER_STEP = 50_000
+
+
+async def search_before(slots: ExecutionSlots, chain: Chain, params: api.SearchParams) -> Raw:
+    """Return the latest transactions of an address below a block, newest first."""
+    head = chain.head.number
+    start = min(params.block - 1, head) if params.block else head
+    found, is_complete = await _search(slots, chain, params, range(start, 0, -1))
+    return _join(found, is_newest=start == head, is_oldest=is_complete)
+
+
+async def search_after(slots: ExecutionSlots, chain: Chain, params: api.SearchParams) -> Raw:
+    """Return the earliest transactions of an address above a block, newest first."""
+    found, is_complete = await _search(slots, chain, params, range(params.block + 1, chain.head.number + 1))
+    return _join(found[::-1], is_newest=is_complete, is_oldest=params.block == 0)
+
+
+async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
+    """Return the hash of the included transaction that has this sender and nonce."""
+
+    def find(formatter: BlockFormatter) -> bytes | None:
+        own = (i for i in formatter.indices if formatter.block.transactions[i].sender == params.address)
+        return next((each.hash for each in map(formatter.decode, own) if each.nonce == params.nonce), None)
+
+    block = await _find_change(chain, params.address, lambda account: account.nonce > params.nonce)
+    return None if block is None else await run_on_block(block, find)
+
+
+async def find_creator(slots: ExecutionSlots, chain: Chain, params: api.ContractParams) -> Json | None:
+    """Return the transaction that created a contract, and the account or contract that did so."""
+    if (block := await _find_change(chain, params.address, _has_code)) is None:
+        return None
+    address = to_hex(params.address)
+    for included, frames in zip(block.transactions, await _replay(slots, chain, block), strict=True):
+        for frame in frames:
+            if frame.opcode.startswith("CREATE") and frame.recipient == address and not frame.is_undone:
+                return {"hash": included.hash, "creator": frame.sender}
+    return None
+
+
+def _has_code(account: Account) -> bool:
+    return account.code_hash != EMPTY_CODE_HASH
+
+
+async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Account], bool]) -> EvmBlock | None:
+    """Return the block since which a lasting condition holds for an account, or None if it never or always has.
+
+    Raises:
+        RpcError: The change is older than the states that the node has.
+    """
+
+    async def holds_after(number: int) -> bool:
+        await cpu_checkpoint()
+        state = await chain.read_state(number)
+        return state is not None and is_changed(read_account(state, address))
+
+    low, high = 0, chain.head.number
+    if not await holds_after(high) or await holds_after(low):
+        return None
+    while high - low > 1:
+        middle = (low + high) // 2
+        low, high = (low, middle) if await holds_after(middle) else (middle, high)
+    await chain.get_state(low)  # Without this state, the change may have happened in any earlier block.
+    return await require_block(chain, high)
+
+
+class _Match:
+    """The JSON of a transaction that involves the address, and of its receipt."""
+
+    def __init__(self, formatter: BlockFormatter, index: int) -> None:
+        self.transaction = Raw(encode_json(formatter.format_transaction(index)))
+        self.receipt = Raw(encode_json(format_dated_receipt(formatter, index)))
+
+
+async def _search(
+    slots: ExecutionSlots, chain: Chain, params: api.SearchParams, numbers: range
+) -> tuple[list[list[_Match]], bool]:
+    """Return the matches of each block in a prefix of `numbers`, and whether that prefix is all of them.
+
+    A client continues at the block of the last match. An obstacle therefore only shortens a page that has matches, and
+    the request for the next page reports it.
+    """
+    if params.size == 0:
+        raise DecodeError("$.size", "must be at least 1")
+    limits, found, count, size = chain.limits, list[list[_Match]](), 0, 0
+    steps_left = min(MAX_STEPS, STEPS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
+    try:
+        for number in numbers:
+            if count >= params.size or size > limits.max_response_bytes:
+                return found, False
+            if steps_left <= 0:
+                last = number - numbers.step
+                # Foundry takes the code of an exceeded limit for throttling, and would repeat the whole search.
+                raise make_error(f"no transaction found up to the limit of one search; continue with block {last}")
+            await cpu_checkpoint()
+            block = await require_block(chain, number)
+            steps_left -= 1 + REPLAY_STEPS * len(block.transactions) + block.header.gas_used // GAS_PER_STEP
+            if block.transactions and (matches := await _match_block(slots, chain, block, params.address)):
+                found.append(matches)
+                count += len(matches)
+                size += sum(len(match.transaction) + len(match.receipt) for match in matches)
+    except RpcError:
+        if not found:
+            raise
+        return found, False
+    return found, True
+
+
+async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, address: bytes) -> list[_Match]:
+    """Return a block's transactions that involve an address, newest first."""
+
+    def list_direct(formatter: BlockFormatter) -> set[int]:
+        transactions = enumerate(map(formatter.decode, formatter.indices))
+        return {i for i, each in transactions if address in (each.sender, each.to or each.created_address)}
+
+    indices, text = await run_on_block(block, list_direct), to_hex(address)
+    if len(indices) < len(block.transactions):
+        traces = enumerate(await _replay(slots, chain, block))
+        indices |= {i for i, frames in traces if any(text in (frame.sender, frame.recipient) for frame in frames)}
+    return await run_on_block(block, lambda formatter: [*map(partial(_Match, formatter), sorted(indices)[::-1])])
+
+
+async def _replay(slots: ExecutionSlots, chain: Chain, block: EvmBlock) -> list[list[Frame]]:
+    async with slots.hold():
+        traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
+        return await run_metered_thread(lambda: list(map(list_frames, traces)))
+
+
+def _join(blocks: list[list[_Match]], is_newest: bool, is_oldest: bool) -> Raw:
+    matches = [match for block in blocks for match in block]
+    lists = {"txs": [match.transaction for match in matches], "receipts": [match.receipt for match in matches]}
+    return encode({**lists, "firstPage": is_newest, "lastPage": is_oldest})
