@@ -75,7 +75,8 @@ StateFiles = Annotated[
     Option(
         "--genesis-state",
         metavar="ROLLUP=FILE",
-        help="Add the entries of a JSON object to a rollup's initial state. Repeatable.",
+        help="Add to a rollup's initial state. An EVM rollup takes a geth genesis or alloc, or an anvil state dump. "
+        "Any other takes a JSON object of entries. Repeatable.",
     ),
 ]
 L1Key = Annotated[

@@ -15,6 +15,8 @@ CREATE2_DEPLOYER_CODE = bytes.fromhex(
     "7f" + "ff" * 31 + "e03601600081602082378035828234f58015156039578182fd5b8082525050506014600cf3"
 )
 """The deterministic deployment proxy, whose calldata is a salt and initcode. Foundry expects exactly this code."""
+MULTICALL_ADDRESS = bytes.fromhex("ca11bde05977b3631167028862be2a173976ca11")
+"""The address of Multicall3 on most chains. A development genesis has the compatible `Multicall` there."""
 
 
 class Contract(NamedTuple):

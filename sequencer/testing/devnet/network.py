@@ -36,6 +36,7 @@ from sequencer.testing.devnet.genesis.accounts import (
     make_stake_accounts,
 )
 from sequencer.testing.devnet.genesis.allocations import allocate
+from sequencer.testing.devnet.genesis.evm_genesis import make_development_contracts
 from sequencer.testing.devnet.genesis.executors import (
     ExecutorConfig,
     ExecutorSpec,
@@ -44,7 +45,7 @@ from sequencer.testing.devnet.genesis.executors import (
     list_genesis_executors,
     make_default_executors,
 )
-from sequencer.testing.devnet.genesis.overrides import override_parameters, read_state_files
+from sequencer.testing.devnet.genesis.overrides import group_state_files, override_parameters, override_state
 from sequencer.testing.devnet.genesis.rollups import RANDOM_CHAIN_IDS, divide_state_quota, parse_rollups
 from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.builtin.assets import verify_genesis_assets
@@ -213,7 +214,7 @@ def _make_rollups(
 ) -> tuple[Rollup, ...]:
     configs = parse_rollups(network.rollups, None if network.has_public_keys else _draw_chain_ids(root))
     quotas = divide_state_quota(configs, parameters.system_state_quota)
-    overrides = read_state_files(network.state_files, [config.name for config in configs])
+    files = group_state_files(network.state_files, [config.name for config in configs])
     check_executor_rollups(members, [config.name for config in configs])
     rollups = []
     for number, (config, quota) in enumerate(zip(configs, quotas, strict=True), 1):
@@ -224,7 +225,10 @@ def _make_rollups(
             )
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM)
-        entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether)) | overrides[config.name]
+        entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether))
+        if network.is_development and config.chain_id:
+            entries |= make_development_contracts()
+        entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
         rollups.append(

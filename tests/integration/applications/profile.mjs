@@ -1,6 +1,6 @@
 // Loads a devnet with viem's defaults but without retries, which would hide a refusal.
 import assert from "node:assert/strict";
-import { createWalletClient, http, publicActions } from "viem";
+import { createWalletClient, http, parseAbi, publicActions } from "viem";
 import { privateKeyToAccount } from "viem/accounts";
 
 const [url, key] = process.argv.slice(2);
@@ -21,5 +21,12 @@ assert.equal(last.status, "success");
 await repeat(300, (index) => client.call({ to: last.contractAddress, value: BigInt(index) }));
 const batching = connect({ batch: true });
 await repeat(1_000, (index) => batching.getStorageAt({ address: last.contractAddress, slot: `0x${index.toString(16)}` }));
+
+const multicallAddress = "0xcA11bde05977b3631167028862bE2a173976CA11";
+const abi = parseAbi(["function getChainId() view returns (uint256)", "function missing() view"]);
+const contracts = abi.map(({ name }) => ({ address: multicallAddress, abi, functionName: name }));
+const [chainId, missing] = await client.multicall({ contracts, multicallAddress });
+assert.deepEqual([chainId.result, missing.status], [901n, "failure"]);
+
 assert.equal((await client.getBlock()).baseFeePerGas, 10n ** 9n);
 console.log(JSON.stringify({ hash: hashes[0], from: last.from, gas: Number(last.gasUsed), created: last.contractAddress }));

@@ -8,7 +8,7 @@ from functools import cache
 
 from coincurve import PrivateKey
 
-from sequencer.api.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, load_contract
+from sequencer.api.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, MULTICALL_ADDRESS, load_contract
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
@@ -32,6 +32,11 @@ def derive_key(index: int) -> bytes:
         node = hmac.digest(chain_code, parent + child.to_bytes(4), "sha512")
         key, chain_code = key.add(node[:32]), node[32:]
     return key.secret
+
+
+def make_development_contracts() -> dict[str, bytes]:
+    """Return the entries of the further contracts that a development genesis has."""
+    return dict(list_account_entries(MULTICALL_ADDRESS, code=load_contract("Multicall").deployed_bytecode))
 
 
 def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:

@@ -2,12 +2,13 @@
 
 `--param NAME=VALUE` sets a protocol parameter. `--genesis-state ROLLUP=FILE` adds entries to the initial state of a
 rollup. The file is a JSON object, in which each value is an unsigned integer or a string of 0x-prefixed hex digits.
+An EVM rollup takes the formats of `evm_accounts` instead.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from difflib import get_close_matches
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import is_valid_key
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, StateValue
+from sequencer.testing.devnet.genesis.evm_accounts import MAX_JSON_BYTES, GenesisAccount, add_accounts, parse_accounts
 
 MAX_FILE_BYTES = 2 * MAX_GENESIS_BYTES
 _HEX = re.compile(rf"0x(?:[0-9a-fA-F]{{2}}){{0,{MAX_VALUE_BYTES}}}")
@@ -43,22 +45,42 @@ def override_parameters(parameters: Parameters, entries: Sequence[str]) -> Param
     return changed
 
 
-def read_state_files(entries: Sequence[str], rollups: Collection[str]) -> dict[str, dict[str, StateValue]]:
-    """Return the state entries for each of the named rollups, or raise `LocalError`. Later files take precedence."""
-    states: dict[str, dict[str, StateValue]] = {rollup: {} for rollup in rollups}
+def group_state_files(entries: Sequence[str], rollups: Collection[str]) -> dict[str, list[Path]]:
+    """Return the files of each of the named rollups, or raise `LocalError`."""
+    paths: dict[str, list[Path]] = {rollup: [] for rollup in rollups}
     for entry in entries:
         rollup, _, path = entry.partition("=")
-        if rollup not in states or not path:
+        if rollup not in paths or not path:
             raise LocalError(f"--genesis-state {entry}: expected ROLLUP=FILE with one of {', '.join(rollups)}")
-        states[rollup] |= _read_file(Path(path))
-    return states
+        paths[rollup].append(Path(path))
+    return paths
 
 
-def _read_file(path: Path) -> dict[str, StateValue]:
+def override_state(state: Mapping[str, StateValue], paths: Sequence[Path], is_ethereum: bool) -> dict[str, StateValue]:
+    """Apply files to a rollup's initial state, or raise `LocalError`. Later files take precedence."""
+    if is_ethereum:
+        return add_accounts(state, {key: value for path in paths for key, value in _read_accounts(path).items()})
+    return {**state, **{key: value for path in paths for key, value in _read_entries(path).items()}}
+
+
+def _read_file(path: Path, max_bytes: int) -> bytes:
     with path.open("rb") as file:
-        data = file.read(MAX_FILE_BYTES + 1)
-    if len(data) > MAX_FILE_BYTES:
-        raise LocalError(f"{path}: file exceeds {MAX_FILE_BYTES} bytes")
+        data = file.read(max_bytes + 1)
+    if len(data) > max_bytes:
+        raise LocalError(f"{path}: file exceeds {max_bytes} bytes")
+    return data
+
+
+def _read_accounts(path: Path) -> dict[bytes, GenesisAccount]:
+    data = _read_file(path, MAX_JSON_BYTES)
+    try:
+        return parse_accounts(data)
+    except LocalError as error:
+        raise LocalError(f"{path}: {error}") from None
+
+
+def _read_entries(path: Path) -> dict[str, StateValue]:
+    data = _read_file(path, MAX_FILE_BYTES)
     try:
         values = msgspec.json.decode(data, type=dict[str, object])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -1,0 +1,76 @@
+"""`--genesis-state` for an EVM rollup, and the contracts of a development genesis."""
+
+from __future__ import annotations
+
+import gzip
+import json
+from pathlib import Path
+
+import pytest
+
+from sequencer.api.contracts import MULTICALL_ADDRESS
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
+from sequencer.protocol.primitives import StateValue
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+
+ADDRESS = bytes([0xAB]) * 20
+CODE = b"\x5b" * 1_500
+GETH = {"balance": "1000", "nonce": "0x2", "code": "0x" + CODE.hex(), "storage": {"0x01": "0x0700", "0x02": "0x00"}}
+DUMP = {"block": {}, "accounts": {"0x" + ADDRESS.hex(): {**GETH, "balance": "0x3e8", "nonce": 2}}, "blocks": []}
+
+
+def make_state(directory: Path, *documents: object, is_development: bool = False) -> dict[str, StateValue]:
+    for index, document in enumerate(documents):
+        (directory / f"{index}.json").write_text(json.dumps(document))
+    files = tuple(f"a={directory}/{index}.json" for index in range(len(documents)))
+    config = DevnetConfig(1, "a:evm", 1, state_files=files, is_development=is_development)
+    return dict(generate_network(config).genesis.rollups[0].state)
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        {ADDRESS.hex().upper(): GETH},
+        {"config": {"chainId": 1}, "alloc": {ADDRESS.hex(): GETH}},
+        DUMP,
+        "0x" + gzip.compress(json.dumps(DUMP).encode(), mtime=0).hex(),
+    ],
+    ids=["alloc", "genesis", "dump", "compressed"],
+)
+def test_each_format_gives_the_same_account(tmp_path: Path, document: object) -> None:
+    state = make_state(tmp_path, document)
+    nonce, balance, code_hash = read_account(state, ADDRESS)
+    assert (nonce, balance, read_code(state, code_hash), read_storage(state, ADDRESS, 1)) == (2, 1_000, CODE, 0x700)
+    assert sum(key.startswith("s/") for key in state) == 1
+
+
+def test_later_file_replaces_the_whole_account(tmp_path: Path) -> None:
+    state = make_state(tmp_path, DUMP, {ADDRESS.hex(): {"balance": 5}})
+    assert (read_account(state, ADDRESS)[:2], read_storage(state, ADDRESS, 1)) == ((0, 5), 0)
+
+
+@pytest.mark.parametrize(
+    ("document", "field"),
+    [
+        ([], "geth genesis"),
+        ("0x1f8b", "incomplete"),
+        ({"0x12": {}}, "address"),
+        ({ADDRESS.hex(): {"balance": -1}}, "balance"),
+        ({ADDRESS.hex(): {"balance": "0x" + "f" * 64}}, "balances"),
+        ({ADDRESS.hex(): {"nonce": 2**64 - 1}}, "nonce"),
+        ({ADDRESS.hex(): {"code": "0x1"}}, "code"),
+        ({ADDRESS.hex(): {"code": "0xef0100"}}, "code"),
+        ({ADDRESS.hex(): {"storage": {"0x1": "0x1"}}}, "storage"),
+        ({ADDRESS.hex(): {"nonce": 1, "storage": {"0x1": "1" * 65}}}, "storage.0x1"),
+        ({"b0d2".zfill(40): {"code": "0x00"}}, "system contract"),
+    ],
+)
+def test_invalid_file_is_refused_with_its_field(tmp_path: Path, document: object, field: str) -> None:
+    with pytest.raises(LocalError, match=field):
+        make_state(tmp_path, document)
+
+
+@pytest.mark.parametrize("is_development", [False, True])
+def test_only_a_development_genesis_has_multicall(tmp_path: Path, is_development: bool) -> None:
+    assert read_account(make_state(tmp_path, is_development=is_development), MULTICALL_ADDRESS).nonce == is_development
