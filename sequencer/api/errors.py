@@ -180,7 +180,7 @@ def explain_decryption_abort(reason: str) -> str:
     return f"The plaintext is now public but was not admitted ({cause}). {remedy}, and sign and send it again."
 
 
-_ABORTS = {
+ABORT_SENTENCES = {
     "CONTENDED": "The bundle would have had to wait, but it sets no_wait or its keys are unknown.",
     "DEP": "The dependency {} did not commit.",
     "DEPOSIT_UNFUNDED": "The bundle had to wait, but its payer cannot cover the deposit; use `sequencer account pay`.",
@@ -190,7 +190,7 @@ _ABORTS = {
     "SUSPENDED": "{} is suspended after missing a deadline.",
     "TIMEOUT": "{} gave no valid verdict by the deadline.",
 }
-_FAILURES = {
+FAILURE_PHRASES = {
     "ABOVE_MAXIMUM": "the sum exceeds the maximum",
     "ACCESS": "the leg did not declare that access to the key",
     "BELOW_MINIMUM": "the sum is below the minimum",
@@ -216,7 +216,11 @@ def explain_abort(reason: str) -> str:
         return f"{rollup} refused {describe_failure(failure)}."
     if code in ("WRONG_RECIPIENTS", "BAD_CIPHERTEXT", "BAD_PLAINTEXT"):
         return explain_decryption_abort(reason)
-    return _ABORTS[code].format(detail) if code in _ABORTS else f"The bundle failed: {describe_code(reason)}."
+    return (
+        ABORT_SENTENCES[code].format(detail)
+        if code in ABORT_SENTENCES
+        else f"The bundle failed: {describe_code(reason)}."
+    )
 
 
 def describe_rejection(reason: str, path: str, detail: str) -> str:
@@ -242,7 +246,7 @@ def describe_failure(failure: str) -> str:
 
 def describe_code(code: str) -> str:
     """Return a code in words. Plug-ins and executors may use any code, so unknown ones are spelled out."""
-    return _FAILURES.get(code) or code.lower().replace("_", " ")
+    return FAILURE_PHRASES.get(code) or code.lower().replace("_", " ")
 
 
 def describe_path(path: str) -> str:

@@ -16,12 +16,13 @@ from starlette.routing import BaseRoute, Route
 from sequencer.api import methods
 from sequencer.api.encoding import StrictStruct, from_json
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.node.http.jsonrpc import Params
+from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.http.jsonrpc import Invoke, Params
 from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.testing.devnet.process import NodeProcess
 from sequencer.testing.devnet.samples import SampleSender
 
@@ -39,6 +40,17 @@ _READS = (
     methods.GET_BUNDLE_RECEIPT,
     methods.GET_RAW_BUNDLE,
 )
+_EVM_READS = (
+    "debug_traceTransaction",
+    "eth_getBalance",
+    "eth_getCode",
+    "eth_getTransactionByHash",
+    "eth_getTransactionCount",
+    "eth_getTransactionReceipt",
+    "ots_getBlockTransactions",
+    "ots_getContractCreator",
+    "ots_searchTransactionsBefore",
+)
 
 
 class _SampleParams(StrictStruct, frozen=True):
@@ -51,6 +63,7 @@ class Dashboard:
     def __init__(self, genesis: Genesis, children: Sequence[NodeProcess]) -> None:
         """`children` must always hold the latest process of each node."""
         self._children = children
+        self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.is_embedded_evm]
         self._samples = SampleSender(genesis)
         self._preferred = 0
         """The index of the node that answered last. Staying with it keeps the heights on the page from going back."""
@@ -64,14 +77,20 @@ class Dashboard:
             *(Route(path, partial(_serve_file, file)) for path, file in files.items() if path != "/"),
         ]
 
-    async def invoke(self, method: str, params: Params) -> object:
+    def make_endpoints(self) -> dict[str, Invoke]:
+        """Return the JSON-RPC endpoints by their paths, which are those of a node."""
+        return {path: partial(self._invoke, path) for path in ("/", *self._evm_paths)}
+
+    async def _invoke(self, path: str, method: str, params: Params) -> object:
         """Run `sample_send` or one of the page's reads, or raise `RpcError`."""
         try:
             if method == "sample_send":
                 should_commit = from_json(params, _SampleParams, "params").outcome == "commit"
                 return await self._samples.send([child.rpc for child in self._list_running()], should_commit)
             if any(method == read.name for read in _READS):
-                return await self._forward(method, params)
+                return await self._forward(method, params, path, NODE_TIMEOUT_SECONDS)
+            if method in _EVM_READS:  # These can replay many blocks.
+                return await self._forward(method, params, path, RESPONSE_TIMEOUT_SECONDS)
         except DecodeError as error:
             raise RpcError(ErrorCode.INVALID_PARAMS, str(error), {"path": error.path}) from error
         except RpcError:
@@ -89,11 +108,11 @@ class Dashboard:
             return running
         raise RpcError(ErrorCode.UNAVAILABLE, "no node is running; restart one or heal the devnet")
 
-    async def _forward(self, method: str, params: Params) -> object:
+    async def _forward(self, method: str, params: Params, path: str, seconds: float) -> object:
         for child in self._list_running():
-            with suppress(UnreachableError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
+            with suppress(UnreachableError), trio.move_on_after(seconds):
                 async with Endpoint(child.rpc) as endpoint:
-                    result = await endpoint.call(method, params)
+                    result = await endpoint.call(method, params, path)
                 self._preferred = [each.name for each in self._children].index(child.name)
                 return result
         raise RpcError(ErrorCode.UNAVAILABLE, "no running node responds")

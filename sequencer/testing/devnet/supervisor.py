@@ -151,7 +151,7 @@ class Supervisor:
                     self.homes, self.children, start_node, add_node, self.reporter.on_fault, provider
                 )
                 dashboard = Dashboard(genesis, self.children)
-                endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), "/": dashboard.invoke}
+                endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 self._write_ready()

@@ -11,7 +11,10 @@ import trio
 from eth_abi.abi import encode
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
+from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract
 from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess, start_devnet
@@ -20,6 +23,7 @@ from tests.support.tools import needs_chromium
 pytestmark = [needs_chromium, pytest.mark.slow]
 
 TIMEOUT_MS = 45_000
+PAYEE = b"\xbb" * 20
 HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
 
 
@@ -66,6 +70,28 @@ async def send_reverting_bundle(url: str, message: str) -> SignedItem:
     return item
 
 
+async def bridge_tokens(url: str) -> tuple[str, SignedItem, SignedItem]:
+    """Return a new token's address, a bundle that bridges 70 of it to `PAYEE`, and one whose second leg aborts it."""
+    key = derive_key(1)
+    arguments = ["Silver", "SLV", get_address(key), 1_000, [901, 902]]
+    initcode = load_contract("BridgedToken").bytecode
+    initcode += encode(["string", "string", "address", "uint256", "uint256[]"], arguments)
+    async with EvmClient(url) as client:
+        token, _ = [await client.deploy(name, initcode, key=key, salt=bytes(32)) for name in ("evm-a", "evm-b")]
+        burn = Call(
+            "evm-a", token, encode_call("bridge(uint256,address,uint256)", 902, PAYEE, 70), key=key, gas=200_000
+        )
+        claim, wrong_claim = (
+            Call("evm-b", token, encode_call("claim(uint256,address)", 901, to), key=key, gas=200_000)
+            for to in (PAYEE, token)
+        )
+        await client.submit(committed := await client.sign_bundle([burn, claim]))
+        await client.wait(committed)
+        await client.submit(aborted := await client.sign_bundle([burn, wrong_claim, claim]))
+        await client.wait(aborted)
+    return f"0x{token.hex()}", committed, aborted
+
+
 def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["rpc"])
     page.get_by_role("link", name="Dashboard").click()
@@ -73,6 +99,7 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     expect(page.locator("#votes .vote.finalize").first).to_be_visible()
     expect(page.locator(".figure", has_text="Latency").locator("strong")).not_to_have_text("–")
     expect(page.locator("#controls")).to_be_hidden()
+    expect(page.locator("#endpoints tbody tr").first).to_contain_text(f"901{network.ready['rpc']}/evm/evm-a")
     expect(page.locator("#committee tbody tr")).to_have_count(2)
     expect(page.locator("#epochs")).to_contain_text("has not ended yet")
     expect(page.locator("#stakes tr", has_text="val0")).to_contain_text("serving")
@@ -87,7 +114,7 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
     search(page, "0x" + "0" * 64)
     expect(page.locator("#details h2")).to_have_text("Not found")
     search(page, digest)
-    expect(page.locator("#details h2")).to_have_text("Block 1")
+    expect(page.locator("#details h2")).to_have_text("Sequencer block 1")
 
 
 def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: Page, tmp_path: Path) -> None:
@@ -103,7 +130,7 @@ def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetPr
     item = trio.run(send_reverting_bundle, network.ready["rpc"], HOSTILE_TEXT)
     page.set_viewport_size({"width": 390, "height": 800})
     page.goto(f"{network.ready['rpc']}/dashboard")
-    expect(page.locator("#transactions")).to_contain_text("NO:evm-b:REVERT@legs[1]")
+    expect(page.locator("#transactions")).to_contain_text("evm-b refused leg 1: the transaction reverted.")
     for query, title in ((item.hashes[0].hex(), "Bundle"), (HOSTILE_TEXT, "Not found")):
         search(page, query)
         expect(page.locator("#details h2")).to_have_text(title)
@@ -118,17 +145,58 @@ def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network
     for button, rollups, status, reason in (
         ("That commits", "alpha, beta", "committed", ""),
         ("That commits", "evm-a, evm-b", "committed", ""),
-        ("That aborts", "alpha, beta", "aborted", "NO:beta:INSUFFICIENT"),
-        ("That aborts", "evm-a, evm-b", "aborted", "NO:evm-b:REVERT"),
+        ("That aborts", "alpha, beta", "aborted", "beta refused operation 0 of leg 1: the balance is too low."),
+        ("That aborts", "evm-a, evm-b", "aborted", "evm-b refused leg 1: the transaction reverted."),
     ):
         page.get_by_role("button", name=button).click()
         expect(latest).to_contain_text(rollups + status + reason)
         bundle = page.locator("#blocks .bundle").last
         expect(bundle).to_have_class(f"bundle {status}")
         expect(bundle.locator("circle")).to_have_count(2)
-    expect(page.locator("#aborts")).to_contain_text("1 × NO:beta:INSUFFICIENT")
+    expect(page.locator("#aborts")).to_contain_text("1 × beta refused the bundle: the balance is too low.")
     page.locator("#blocks .bundle circle").last.click()
     expect(page.locator("#details")).to_contain_text("execution reverted")
+
+
+def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network: DevnetProcess, page: Page) -> None:
+    token, committed, aborted = trio.run(bridge_tokens, network.ready["rpc"])
+    sender = f"0x{get_address(derive_key(1)).hex()}"
+    receipt = network.call(
+        f"{network.ready['rpc']}/evm/evm-b", "eth_getTransactionReceipt", hash=f"0x{committed.hashes[1].hex()}"
+    )
+    number = int(receipt["blockNumber"], 16)
+    page.goto(network.ready["dashboard"])
+    title, articles = page.locator("#details h2"), page.locator("#details article")
+    expect(page.locator("#endpoints")).to_contain_text(f"{network.ready['rpc']}/evm/evm-b")
+
+    search(page, aborted.id.hex())
+    headings = ["Leg 0 on evm-asucceeded, then undone", "Leg 1 on evm-bfailed", "Leg 2 on evm-bdid not run"]
+    expect(articles.locator("h3")).to_have_text(headings)
+    expect(articles.nth(1).locator(".calls [aria-level='2']")).to_contain_text("Mailbox: no such message")
+    expect(page.locator("#details")).not_to_contain_text("NO:")
+
+    search(page, committed.hashes[1].hex())
+    expect(articles).to_have_count(2)
+    for text in (f"Sender{sender}", f"Target{token}", f"Gas{int(receipt['gasUsed'], 16):,} of 200,000"):
+        expect(articles.last).to_contain_text(text)
+    expect(articles.last.locator(".calls li")).to_contain_text(["claim(chainId: 901, to: 0xbbbb…bbbb)", "take("])
+    expect(articles.last.locator(".logs li")).to_contain_text(["Taken(", "to: 0xbbbb…bbbb, value: 70)"])
+
+    articles.last.get_by_role("link", name=token).click()
+    expect(title).to_have_text("Address")
+    expect(articles.locator("h3")).to_have_text(["evm-a", "evm-b"])
+    expect(articles.last).to_contain_text(f"Created by0x{CREATE2_DEPLOYER.hex()}")
+    expect(articles.last.locator("tbody .status")).to_have_text(["failed", "failed", "succeeded", "succeeded"])
+
+    for query, expected in (
+        (receipt["blockHash"], f"Block {number} of evm-b"),
+        ("evm-b 999999999", "Not found"),
+        (f"evm-b {number}", f"Block {number} of evm-b"),
+    ):
+        search(page, query)
+        expect(title).to_have_text(expected)
+    page.locator("#details").get_by_role("link", name=receipt["transactionHash"][:10]).click()
+    expect(title).to_have_text("Bundle")
 
 
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:

@@ -1,7 +1,8 @@
 """The start page and the dashboard, which are the files in `static/` served as they are.
 
-The dashboard's JavaScript modules read the chain through `POST /` and `GET /metrics` of the server that sent them. They
-create elements only through `dom.js`, which inserts every value as text.
+The dashboard's JavaScript modules read the chain through `POST /`, `POST /evm/<name>` and `GET /metrics` of the server
+that sent them. They create elements only through `dom.js`, which inserts every value as text. Only `vocabulary.js` is
+generated.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from starlette.responses import Response
+
+from sequencer.node.rpc.dashboard.vocabulary import make_vocabulary_module
 
 DASHBOARD_PATH = "/dashboard"
 CONTENT_SECURITY_POLICY = (
@@ -40,7 +43,7 @@ class StaticFile(NamedTuple):
 
 def load_static_files(has_controls: bool = False) -> dict[str, StaticFile]:
     """Return the files by URL path. With `has_controls`, the dashboard shows the buttons of a devnet."""
-    loaded = {}
+    loaded = {f"{DASHBOARD_PATH}/vocabulary.js": StaticFile(make_vocabulary_module(), _MEDIA_TYPES[".js"])}
     for file in (files(__name__) / "static").iterdir():
         if media_type := _MEDIA_TYPES.get(PurePath(file.name).suffix):
             content = file.read_bytes()

@@ -1,5 +1,6 @@
 // Follows the certified blocks of one node and keeps a bounded summary of them. Nothing here is verified.
 
+import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
 
 const MAX_BACKLOG_BLOCKS = 300;
@@ -41,6 +42,8 @@ export class Chain {
   /** The results of seq_status and seq_validators. */
   status;
   committee;
+  /** The URL under which tools reach a node. */
+  nodeUrl;
   /** The last height that was read, and the local time at which it last grew. */
   height = 0;
   advancedAt = performance.now();
@@ -52,7 +55,7 @@ export class Chain {
   activeBlocks = [];
   /** The heights of the latest blocks. The API cannot find a block by its hash. */
   heightsByDigest = new Map();
-  /** The number of aborts by reason. */
+  /** The number of aborts by the sentence that explains them. */
   abortReasons = new Map();
   /** The number of decided transactions in each second of block time, as {second, count}. */
   throughput = [];
@@ -117,8 +120,8 @@ export class Chain {
       const transaction = pending.find((each) => each.id === id);
       if (transaction) Object.assign(transaction, { status: OUTCOMES[outcome], reason });
       if (outcome !== "ABORT") continue;
-      const kind = reason.startsWith("DEP:") ? "DEP" : reason.split("@")[0];
-      const key = this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "other";
+      const kind = explainAbortKind(reason);
+      const key = this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "Other reasons";
       this.abortReasons.set(key, (this.abortReasons.get(key) ?? 0) + 1);
     }
   }

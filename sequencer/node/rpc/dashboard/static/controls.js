@@ -5,11 +5,13 @@ import { call, repeat } from "./rpc.js";
 
 const POLL_MS = 1000;
 
-export function startControls() {
+/** `onNodes` receives the devnet's nodes after each poll. */
+export function startControls(onNodes) {
   let state = { faults: [], nodes: [] };
   let message = "";
   const refresh = async () => {
     state = await call("fault_list", {}, "control").catch(() => ({ faults: [], nodes: [] }));
+    onNodes(state.nodes);
     render("controls", makeControls(state, message));
   };
   document.getElementById("controls").addEventListener("click", async ({ target }) => {

@@ -1,6 +1,7 @@
 // Draws the blocks of each rollup, the votes of each view, and small line charts.
 
 import { searchUrl, svg } from "./dom.js";
+import { explainReason } from "./reasons.js";
 
 const LABEL_WIDTH = 76;
 const AXIS_HEIGHT = 20;
@@ -67,7 +68,7 @@ function drawBundle({ id, status, reason }, x, ys) {
   return svg(
     "a",
     { class: `bundle ${status}`, href: searchUrl(id) },
-    svg("title", {}, `${id.slice(0, 10)} ${status} ${reason}`),
+    svg("title", {}, `${id.slice(0, 10)} ${status}. ${reason && explainReason(status, reason)}`),
     svg("line", { x1: x, x2: x, y1: Math.min(...ys), y2: Math.max(...ys) }),
     ys.map((y) => svg("circle", { cx: x, cy: y, r: 4.5 })),
   );

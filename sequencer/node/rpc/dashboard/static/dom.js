@@ -39,9 +39,15 @@ export const code = (text) => html("code", {}, text);
 export const heightLink = (height) => html("a", { href: searchUrl(height) }, height);
 export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(hash.slice(0, 10)));
 export const statusLabel = (status, text = status) => html("span", { class: `status ${status}` }, text);
-/** An abort reason that can wrap between its parts. */
-export const reasonLabel = (reason) =>
-  html("code", { class: "reason" }, reason.split(/(?<=[:@.])/).map((part) => [part, html("wbr")]));
+export const addressLink = (address, isShort = false) =>
+  html("a", { href: searchUrl(address), title: address }, code(isShort ? `${address.slice(0, 6)}…${address.slice(-4)}` : address));
+export const note = (...children) => html("p", { class: "note" }, children);
+
+/** Lists the fields that have a value. */
+export function listFields(fields) {
+  const present = Object.entries(fields).filter(([, value]) => value || value === 0);
+  return html("dl", {}, present.map(([name, value]) => [html("dt", {}, name), html("dd", {}, value)]));
+}
 
 export function table(headings, rows) {
   const row = (tag, cells) => html("tr", {}, cells.map((cell) => html(tag, {}, cell)));

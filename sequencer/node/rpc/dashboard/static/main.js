@@ -31,7 +31,8 @@ document.getElementById("search").addEventListener("submit", (event) => {
 });
 addEventListener("hashchange", () => showSearchResult(chain));
 addEventListener("resize", () => renderOverview(chain, failure));
-if (!document.getElementById("controls").hidden) startControls();
+if (document.getElementById("controls").hidden) chain.nodeUrl = new URL("./", location.href);
+else startControls((nodes) => (chain.nodeUrl = nodes.find(({ state }) => state === "running")?.rpc));
 
 await refresh();
 showSearchResult(chain);

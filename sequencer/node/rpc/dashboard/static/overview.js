@@ -1,7 +1,9 @@
 // Renders the parts of the page that follow the chain.
 
 import { drawBlocks, drawSparkline, drawVotes } from "./diagrams.js";
-import { code, formatNumber, hashLink, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, hashLink, heightLink, html, note, render, searchUrl, statusLabel, table } from "./dom.js";
+import { listChains } from "./evm.js";
+import { reasonLabel } from "./reasons.js";
 
 const SLOW_SECONDS = 5;
 const RATE_SECONDS = 10;
@@ -14,16 +16,28 @@ export function renderOverview(chain, error) {
   if (!chain.status) return;
   const { name, role, network } = chain.status;
   const widthOf = (id) => document.getElementById(id).clientWidth;
-  const none = () => html("p", { class: "note" }, "The latest blocks have none.");
+  const none = () => note("The latest blocks have none.");
   render("node", `${network} · ${name} (${role}${chain.status.archive_first_height === null ? "" : ", archive"})`);
   render("figures", makeFigures(chain));
+  renderEndpoints(chain);
   render("blocks", drawBlocks(chain, widthOf("blocks")));
   render("votes", drawVotes(chain, widthOf("votes")));
   render("quotas", listQuotas(chain.status.state));
   const recent = chain.activeBlocks.flatMap((block) => block.transactions).slice(-RECENT_TRANSACTIONS).reverse();
   render("transactions", recent.length ? listTransactions(recent) : none());
   const reasons = [...chain.abortReasons].sort((a, b) => b[1] - a[1]).slice(0, TOP_REASONS);
-  render("aborts", reasons.length ? reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × `, code(reason))) : none());
+  render("aborts", reasons.length ? reasons.map(([reason, count]) => html("div", {}, `${formatNumber(count)} × ${reason}`)) : none());
+}
+
+function renderEndpoints({ status, nodeUrl }) {
+  const rows = listChains(status).map(({ name, evm_chain_id: chainId }) => [
+    html("span", { class: "name" }, name),
+    chainId,
+    nodeUrl && html("code", { class: "url" }, new URL(`evm/${name}`, nodeUrl).href),
+    html("a", { href: searchUrl(`${name} latest`) }, "Latest block"),
+  ]);
+  document.getElementById("endpoints-section").hidden = !rows.length;
+  render("endpoints", table(["Rollup", "Chain id", "RPC URL", ""], rows));
 }
 
 export function listTransactions(transactions) {
@@ -33,7 +47,7 @@ export function listTransactions(transactions) {
       hashLink(id),
       heightLink(height),
       rollups.join(", ") + (isDecrypted ? " (decrypted)" : ""),
-      [statusLabel(status), reason && reasonLabel(reason)],
+      [statusLabel(status), reason && reasonLabel(status, reason)],
     ]),
   );
 }
@@ -80,7 +94,6 @@ function findUnreachable({ role, name, connected }, { validators }) {
 function makeFigures({ status, committee, throughput, latencies, advancedAt }) {
   const figure = (title, value, unit, footer) =>
     html("div", { class: "figure" }, html("h2", {}, title), html("strong", {}, value), html("span", { class: "muted" }, unit), footer);
-  const note = (text) => html("p", { class: "note" }, text);
   // Block time stops during a stall, so the seconds since the last block are added as idle ones.
   const idle = Math.min(throughput.length, Math.floor((performance.now() - advancedAt) / 1000));
   const counts = [...throughput.map(({ count }) => count), ...Array(idle).fill(0)].slice(idle, -1);

@@ -1,10 +1,14 @@
-// Shows the block or transaction that the URL's fragment names, so that every result has a link.
+// Shows the address, block or transaction that the URL's fragment names, so that every result has a link.
 
 import { readTransactions } from "./chain.js";
-import { code, formatNumber, hashLink, heightLink, html, reasonLabel, render, statusLabel, table } from "./dom.js";
+import { code, formatNumber, hashLink, heightLink, html, listFields, note, render, statusLabel, table } from "./dom.js";
+import { blockLink, describeAccount, describeEvmBlock, describeEvmTransaction, listChains } from "./evm.js";
 import { listTransactions } from "./overview.js";
+import { describeFailure, explainReason } from "./reasons.js";
 import { call } from "./rpc.js";
 
+/** A search that takes longer than this says that it is running. */
+const PATIENCE_MS = 400;
 const MAX_LISTED_TRANSACTIONS = 50;
 
 export async function showSearchResult(chain) {
@@ -14,31 +18,64 @@ export async function showSearchResult(chain) {
     panel.hidden = true;
     return;
   }
-  const [title, ...content] = await find(chain, fragment).catch((error) => ["Not found", error.message]);
-  if (fragment !== location.hash) return;
-  render("details", html("div", { class: "title" }, html("h2", {}, title), html("a", { href: "#" }, "Close")), content);
-  panel.hidden = false;
-  panel.scrollIntoView({ block: "nearest" });
+  const show = (title, ...content) => {
+    if (fragment !== location.hash) return;
+    render("details", html("div", { class: "title" }, html("h2", {}, title), html("a", { href: "#" }, "Close")), content);
+    panel.hidden = false;
+    panel.scrollIntoView({ block: "nearest" });
+  };
+  const timer = setTimeout(show, PATIENCE_MS, "Searching…");
+  const result = await find(chain, fragment).catch((error) => ["Not found", error.message]);
+  clearTimeout(timer);
+  show(...result);
 }
 
+/** Returns a title followed by the content, or throws an Error that explains why there is no result. */
 async function find(chain, fragment) {
   const query = decodeURIComponent(fragment.slice(1)).trim();
-  if (/^\d{1,15}$/.test(query)) return describeBlock(chain, Number(query));
-  const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{64})$/)?.[1];
-  if (!digits) throw new Error(`“${query}” is neither a height nor a hash of 64 hexadecimal digits.`);
-  const hash = `0x${digits}`;
-  const height = chain.heightsByDigest.get(hash);
-  if (height) return describeBlock(chain, height);
-  // This method also finds a bundle by the hash of a leg. A network without an embedded EVM rollup lacks it.
-  const report = await call("seq_getRawBundle", [hash]).catch(() => null);
-  const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
-  if (receipt.status !== "unknown") return describeTransaction(receipt, report);
-  throw new Error(`The node has no transaction ${hash}, and no recent block has that hash. Search for older blocks by height.`);
+  const names = listChains(chain.status ?? (await call("seq_status"))).map(({ name }) => name);
+  if (/^\d{1,15}$/.test(query)) return findHeight(chain, names, Number(query));
+  const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
+  if (name) return findEvmBlock(names, name, number);
+  const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{40}|[0-9a-f]{64})$/)?.[1];
+  if (digits) return digits.length === 40 ? findAddress(names, `0x${digits}`) : findHash(chain, names, `0x${digits}`);
+  const example = names.length ? `, or a rollup and a block number such as “${names[0]} 7”` : "";
+  throw new Error(`“${query}” is not a valid search. Enter an Ethereum address, a hash, a height${example}.`);
 }
 
-function listFields(fields) {
-  const present = Object.entries(fields).filter(([, value]) => value || value === 0);
-  return html("dl", {}, present.map(([name, value]) => [html("dt", {}, name), html("dd", {}, value)]));
+/** A height is easily mistaken for the number of an EVM block, so both the result and the error point to those. */
+async function findHeight(chain, names, height) {
+  const links = names.map((name, index) => [index > 0 && ", ", blockLink(name, height, `${name} ${height}`)]);
+  const hint = names.length > 0 && note("EVM chains number their blocks separately: ", links, ".");
+  return [...(await describeBlock(chain, height).catch((error) => ["Not found", error.message])), hint];
+}
+
+async function findEvmBlock(names, name, number) {
+  if (!names.includes(name)) throw new Error(`“${name}” is not an embedded EVM rollup. This network has ${names.join(", ") || "none"}.`);
+  const found = await describeEvmBlock(name, number === "latest" ? number : Number(number));
+  if (!found) throw new Error(`${name} has no block ${number} yet.`);
+  return found;
+}
+
+async function findAddress(names, address) {
+  if (!names.length) throw new Error("This network has no embedded EVM rollup, and so no Ethereum addresses.");
+  return ["Address", code(address), await Promise.all(names.map((name) => describeAccount(name, address)))];
+}
+
+async function findHash(chain, names, hash) {
+  const height = chain.heightsByDigest.get(hash);
+  if (height) return describeBlock(chain, height);
+  // This method also finds a bundle by the hash of a leg.
+  const report = names.length ? await call("seq_getRawBundle", [hash]) : null;
+  const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
+  if (receipt.status !== "unknown") return describeTransaction(receipt, report);
+  for (const name of names) {
+    const block = await describeEvmBlock(name, hash);
+    if (block) return block;
+    const transaction = await describeEvmTransaction(name, hash);
+    if (transaction) return [`Transaction on ${name}`, transaction];
+  }
+  throw new Error(`The node has no transaction or block ${hash}. Search for older blocks of the sequencer by height.`);
 }
 
 async function describeBlock({ committee }, height) {
@@ -53,27 +90,40 @@ async function describeBlock({ committee }, height) {
     "Signed by": block.certificate?.signers.map((index) => validators[index].name).join(", "),
     Transactions: formatNumber(transactions.length),
   });
-  return [`Block ${height}`, fields, transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS))];
+  return [`Sequencer block ${height}`, fields, transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS))];
 }
 
-function describeTransaction(receipt, report) {
+async function describeTransaction(receipt, report) {
   const fields = listFields({
     Id: code(receipt.id),
     Status: [statusLabel(receipt.status), receipt.is_final && " and final"],
-    Reason: receipt.reason && code(receipt.reason),
-    "Ordered at": receipt.ordered_at && heightLink(receipt.ordered_at.height),
-    "Decided at": receipt.decided_at && heightLink(receipt.decided_at.height),
+    Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason)),
+    "Ordered at": receipt.ordered_at && ["height ", heightLink(receipt.ordered_at.height)],
+    "Decided at": receipt.decided_at && ["height ", heightLink(receipt.decided_at.height)],
     Deadline: receipt.deadline,
     Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
   if (receipt.is_encrypted) return ["Encrypted bundle", fields];
-  const describeLeg = (leg) => {
-    const failure = report?.legs[leg.index]?.error ?? (leg.expected && `expected ${leg.expected}, actual ${leg.actual}`);
-    if (failure || leg.reason) return [leg.reason && reasonLabel(leg.reason), failure];
+  const title = receipt.legs?.length > 1 ? "Bundle" : "Transaction";
+  if (report) return [title, fields, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(receipt, leg, index)))];
+  const describeLeg = ({ reason, expected, actual }) => {
+    if (reason) return [describeFailure(reason), expected && `; expected ${expected}, got ${actual}`];
     return { committed: "executed", aborted: "no effect" }[receipt.status];
   };
   const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), html("span", { class: "hash" }, code(leg.leg_hash)), describeLeg(leg)]);
-  return [legs?.length > 1 ? "Bundle" : "Transaction", fields, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
+  return [title, fields, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
+}
+
+async function describeEvmLeg(receipt, { hash, status, error }, index) {
+  const { rollup } = receipt.legs[index];
+  const result = {
+    succeeded: receipt.status === "committed" ? statusLabel("committed", "succeeded") : statusLabel("undone", "succeeded, then undone"),
+    failed: statusLabel("aborted", "failed"),
+    skipped: statusLabel("skipped", "did not run"),
+  }[status];
+  const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
+  const details = (await describeEvmTransaction(rollup, hash)) ?? listFields({ Hash: code(hash) });
+  return html("article", {}, heading, error && html("p", { class: "failure" }, error), details);
 }

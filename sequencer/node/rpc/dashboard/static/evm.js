@@ -1,0 +1,136 @@
+// Describes the accounts, blocks and transactions of the embedded EVM rollups, which are called chains here.
+
+import { showBytes, showInput, showLog } from "./abi.js";
+import { addressLink, code, formatNumber, hashLink, html, listFields, note, searchUrl, statusLabel, table } from "./dom.js";
+import { call } from "./rpc.js";
+
+const MAX_ADDRESS_TRANSACTIONS = 10;
+const MAX_BLOCK_TRANSACTIONS = 50;
+const MAX_LOGS = 50;
+const MAX_CALLS = 200;
+/** Deeper calls are indented no further, so that they stay readable. */
+const MAX_INDENT = 8;
+
+export const listChains = ({ rollups }) => rollups.filter(({ kind, evm_chain_id: chainId }) => chainId && kind === "embedded");
+export const callChain = (name, method, ...params) => call(method, params, `evm/${name}`);
+export const blockLink = (name, number, text = Number(number)) => html("a", { href: searchUrl(`${name} ${Number(number)}`) }, text);
+
+const formatQuantity = (quantity) => formatNumber(BigInt(quantity));
+const noteOmitted = (shown, total, what) => total > shown && note(`These are the first ${shown} of ${formatNumber(total)} ${what}.`);
+
+function formatUnits(quantity, decimals, unit) {
+  const [amount, scale] = [BigInt(quantity), 10n ** BigInt(decimals)];
+  const fraction = `.${String(amount % scale).padStart(decimals, "0")}`.replace(/\.?0*$/, "");
+  return `${formatNumber(amount / scale)}${fraction} ${unit}`;
+}
+const formatEther = (wei) => formatUnits(wei, 18, "ether");
+
+function listTransactions(name, transactions, receipts) {
+  const rows = transactions.map(({ hash, blockNumber, from, to, value }, index) => [
+    hashLink(hash),
+    blockLink(name, blockNumber),
+    addressLink(from, true),
+    to ? addressLink(to, true) : ["new ", addressLink(receipts[index].contractAddress, true)],
+    formatEther(value),
+    Number(receipts[index].status) ? statusLabel("committed", "succeeded") : statusLabel("aborted", "failed"),
+  ]);
+  return html("div", { class: "scroll" }, table(["Transaction", "Block", "Sender", "Target", "Value", "Result"], rows));
+}
+
+/** Returns an account's state and latest transactions on one chain. */
+export async function describeAccount(name, address) {
+  const [balance, nonce, bytecode, creation, page] = await Promise.all([
+    ...["eth_getBalance", "eth_getTransactionCount", "eth_getCode"].map((method) => callChain(name, method, address, "latest")),
+    // Only these two need old states, which a node may lack.
+    callChain(name, "ots_getContractCreator", address).catch(() => null),
+    callChain(name, "ots_searchTransactionsBefore", address, 0, MAX_ADDRESS_TRANSACTIONS).catch((error) => error),
+  ]);
+  const fields = listFields({
+    Balance: formatEther(balance),
+    Nonce: formatQuantity(nonce),
+    Code: bytecode === "0x" ? "none" : `${formatNumber(bytecode.length / 2 - 1)} bytes`,
+    "Created by": creation && [addressLink(creation.creator), " in ", hashLink(creation.hash)],
+  });
+  return html("article", {}, html("h3", {}, name), fields, describeHistory(name, page));
+}
+
+function describeHistory(name, page) {
+  if (page instanceof Error) return note(`The node cannot list the transactions: ${page.message}.`);
+  if (!page.txs.length) return note("No transaction involves this address.");
+  const shown = page.txs.slice(0, MAX_ADDRESS_TRANSACTIONS);
+  const isComplete = page.lastPage && shown.length === page.txs.length;
+  return [listTransactions(name, shown, page.receipts), !isComplete && note("Older transactions are not listed.")];
+}
+
+/** Returns the title and content for a block's number or hash, or null if the chain has no such block. */
+export async function describeEvmBlock(name, id) {
+  const page = await callChain(name, "ots_getBlockTransactions", id, 0, MAX_BLOCK_TRANSACTIONS);
+  if (!page) return null;
+  const { fullblock: block, receipts } = page;
+  const fields = listFields({
+    Hash: code(block.hash),
+    Parent: Number(block.number) > 0 && blockLink(name, block.number - 1, code(block.parentHash)),
+    // A development chain's clock can be set beyond the range of a Date.
+    Time: new Date(1000 * block.timestamp).toJSON() ?? `${formatQuantity(block.timestamp)} s`,
+    Gas: `${formatQuantity(block.gasUsed)} of ${formatQuantity(block.gasLimit)}`,
+    "Base fee": formatUnits(block.baseFeePerGas, 9, "gwei"),
+    Transactions: formatNumber(block.transactionCount),
+  });
+  const list = receipts.length > 0 && listTransactions(name, block.transactions, receipts);
+  return [`Block ${Number(block.number)} of ${name}`, fields, list, noteOmitted(receipts.length, block.transactionCount, "transactions")];
+}
+
+/** Returns a transaction's fields, logs and call tree, or null if the chain does not have it. */
+export async function describeEvmTransaction(name, hash) {
+  const transaction = await callChain(name, "eth_getTransactionByHash", hash);
+  if (!transaction) return null;
+  const receipt = await callChain(name, "eth_getTransactionReceipt", hash);
+  const fields = listFields({
+    Hash: code(hash),
+    Block: receipt && blockLink(name, receipt.blockNumber),
+    Sender: [addressLink(transaction.from), ` with nonce ${formatQuantity(transaction.nonce)}`],
+    Target: transaction.to ? addressLink(transaction.to) : ["a new contract", Number(receipt?.status) === 1 && [" at ", addressLink(receipt.contractAddress)]],
+    Value: formatEther(transaction.value),
+    Gas: receipt
+      ? `${formatQuantity(receipt.gasUsed)} of ${formatQuantity(transaction.gas)} at ${formatUnits(receipt.effectiveGasPrice, 9, "gwei")}`
+      : `at most ${formatQuantity(transaction.gas)}`,
+  });
+  if (!receipt) return fields;
+  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer" }).then(drawCallTree, (error) =>
+    note(`There is no trace: ${error.message}.`));
+  return [fields, html("h4", {}, "Calls"), calls, html("h4", {}, "Logs"), listLogs(receipt)];
+}
+
+function listLogs({ logs, status }) {
+  if (!logs.length) return note(Number(status) ? "The transaction emitted none." : "The transaction had no effect, so it has no logs.");
+  const rows = logs.slice(0, MAX_LOGS).map((log) => html("li", {}, addressLink(log.address, true), " ", showLog(log)));
+  return [html("ol", { class: "logs" }, rows), noteOmitted(rows.length, logs.length, "logs")];
+}
+
+function drawCallTree(root) {
+  const flatten = (frame, depth) => [{ frame, depth }, ...(frame.calls ?? []).flatMap((child) => flatten(child, depth + 1))];
+  const calls = flatten(root, 0);
+  const rows = calls.slice(0, MAX_CALLS).map(({ frame, depth }) => {
+    const indent = Array.from({ length: Math.min(depth, MAX_INDENT) }, () => html("span", { class: "indent" }));
+    return html("li", { "aria-level": depth + 1 }, indent, html("div", {}, describeCall(frame, depth)));
+  });
+  return [html("ol", { class: "calls" }, rows), noteOmitted(rows.length, calls.length, "calls")];
+}
+
+function describeCall({ type, to, value, gasUsed, input, output, error, revertReason }, depth) {
+  const isCreation = type.startsWith("CREATE");
+  const facts = [
+    Number(value) > 0 && type !== "DELEGATECALL" && formatEther(value),
+    `${formatQuantity(gasUsed)} gas`,
+    depth > MAX_INDENT && `depth ${depth}`,
+  ];
+  const hasOutput = output?.length > 2 && !revertReason && (error || !isCreation);
+  return [
+    html("span", { class: "opcode" }, type),
+    to && [" ", addressLink(to, true)],
+    input?.length > 2 && !isCreation && [" ", showInput(input)],
+    html("span", { class: "muted" }, ` · ${facts.filter(Boolean).join(" · ")}`),
+    error && html("div", { class: "failure" }, revertReason ? `${error}: ${revertReason}` : error),
+    hasOutput && html("div", {}, html("span", { class: "muted" }, "Output "), showBytes(output)),
+  ];
+}
