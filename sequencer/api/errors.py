@@ -136,18 +136,25 @@ ERROR_DATA: Mapping[ErrorCode, type] = {
 class RpcError(SequencerError):
     """Raised in the server to send a JSON-RPC error response. `data` may contain bytes and API structs."""
 
-    def __init__(self, code: ErrorCode, message: str, data: Mapping[str, object] | None = None) -> None:
+    def __init__(self, code: enum.IntEnum, message: str, data: Mapping[str, object] | None = None) -> None:
         super().__init__(message)
         self.code = code
         self.data = data
 
 
-class RevertError(RpcError):
-    """An Ethereum call reverted. Its output takes the place of `data` in the response."""
+class BytesDataError(RpcError):
+    """An error of an Ethereum method whose `data` is a byte string instead of an object."""
+
+    def __init__(self, code: ErrorCode, message: str, output: bytes) -> None:
+        super().__init__(code, message)
+        self.output = output
+
+
+class RevertError(BytesDataError):
+    """An Ethereum call reverted with this output."""
 
     def __init__(self, message: str, output: bytes) -> None:
-        super().__init__(ErrorCode.EXECUTION_REVERTED, message)
-        self.output = output
+        super().__init__(ErrorCode.EXECUTION_REVERTED, message, output)
 
 
 def explain_unknown_id(oldest_height: int) -> str:

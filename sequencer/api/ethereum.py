@@ -26,6 +26,9 @@ MAX_ALTERNATIVES = 1_000
 """The number of addresses in a log filter, and of topics at each position."""
 MAX_CALL_AUTHORIZATIONS = 256
 """Bounds the time to recover the signers of a call object's authorizations, which takes one step."""
+MAX_SIMULATED_BLOCKS = 256
+MAX_STORAGE_SLOTS = 1_024
+"""The number of slots in one `eth_getStorageValues`."""
 BLOCK_TAGS = ("earliest", "latest", "safe", "finalized", "pending")
 _QUANTITY = re.compile(r"0x[0-9a-fA-F]{1,64}")
 
@@ -155,16 +158,52 @@ class CallObject(Struct, frozen=True, rename="camel"):
 
 
 class AccountOverride(StrictStruct, frozen=True, rename="camel"):
-    """Changes to an account for the duration of a call. Replacing all storage with `state` is not supported."""
+    """Changes to an account for the duration of a call."""
 
     balance: Quantity | None = None
     nonce: Quantity64 | None = None
     code: Code | None = None
+    state: dict[str, Quantity] | None = None
+    """Replaces all storage, whereas `stateDiff` changes only the given slots."""
     state_diff: dict[str, Quantity] | None = None
 
 
 Overrides: TypeAlias = dict[str, AccountOverride]
 """Changes to accounts by their addresses."""
+
+
+class BlockOverrides(StrictStruct, frozen=True, rename="camel"):
+    """Changes to the block that a call sees."""
+
+    number: Quantity64 | None = None
+    time: Quantity64 | None = None
+    gas_limit: Quantity64 | None = None
+    fee_recipient: Address | None = None
+    prev_randao: Quantity | None = None
+    base_fee_per_gas: Quantity64 | None = None
+    coinbase: Address | None = None
+    """This and the following fields are the older names of the previous three, which Foundry sends."""
+    random: Quantity | None = None
+    base_fee: Quantity64 | None = None
+
+
+class SimulatedBlockCalls(StrictStruct, frozen=True, rename="camel"):
+    """One block of `eth_simulateV1`."""
+
+    block_overrides: BlockOverrides | None = None
+    state_overrides: Overrides | None = None
+    calls: tuple[CallObject, ...] | None = None
+
+
+class SimulationRequest(StrictStruct, frozen=True, rename="camel"):
+    """The blocks and options of `eth_simulateV1`."""
+
+    block_state_calls: Annotated[tuple[SimulatedBlockCalls, ...], Meta(min_length=1)]
+    trace_transfers: bool | None = None
+    """Whether to report transfers of ether as logs."""
+    validation: bool | None = None
+    """Whether to check nonces and charge the base fee."""
+    return_full_transactions: bool | None = None
 
 
 class LogCriteria(Struct, frozen=True, rename="camel"):
@@ -209,6 +248,13 @@ class DataParams(StrictStruct, frozen=True):
     data: Data
 
 
+class SyncSendParams(StrictStruct, frozen=True):
+    """A signed transaction, and the milliseconds to wait for its receipt (EIP-7966)."""
+
+    data: Data
+    timeout: Quantity64 | None = None
+
+
 class ConditionalParams(StrictStruct, frozen=True):
     """A signed transaction and its ERC-7796 options."""
 
@@ -228,6 +274,12 @@ class HashParams(StrictStruct, frozen=True):
     hash: Hash
 
 
+class AddressParams(StrictStruct, frozen=True):
+    """An account."""
+
+    address: Address
+
+
 class AccountParams(StrictStruct, frozen=True):
     """An account after a block."""
 
@@ -240,6 +292,13 @@ class StorageParams(StrictStruct, frozen=True):
 
     address: Address
     slot: Quantity
+    block: BlockId | None = None
+
+
+class StorageValuesParams(StrictStruct, frozen=True):
+    """Storage slots by address, after a block."""
+
+    requests: dict[str, tuple[Quantity, ...]]
     block: BlockId | None = None
 
 
@@ -263,6 +322,14 @@ class CallParams(StrictStruct, frozen=True):
     transaction: CallObject
     block: BlockId | None = None
     overrides: Overrides | None = None
+    block_overrides: BlockOverrides | None = None
+
+
+class SimulateParams(StrictStruct, frozen=True):
+    """Blocks to simulate after a block."""
+
+    request: SimulationRequest
+    block: BlockId | None = None
 
 
 class FeeHistoryParams(StrictStruct, frozen=True):

@@ -7,7 +7,17 @@ from typing import Annotated, Any, Literal, TypeAlias
 from msgspec import Meta, Struct
 
 from sequencer.api.encoding import StrictStruct
-from sequencer.api.ethereum import Addresses, BlockId, BlockNumber, CallObject, Data, Hash, Overrides, Quantity64
+from sequencer.api.ethereum import (
+    Addresses,
+    BlockId,
+    BlockNumber,
+    BlockOverrides,
+    CallObject,
+    Data,
+    Hash,
+    Overrides,
+    Quantity64,
+)
 
 MAX_TRACED_CALLS = 100
 """The number of calls in `trace_callMany`."""
@@ -35,9 +45,9 @@ class CallTraceOptions(TraceOptions, frozen=True):
     """The options of `debug_traceCall`."""
 
     state_overrides: Overrides | None = None
-    block_overrides: dict[str, Any] | None = None
-    """Like `txIndex`, it is not supported and must not be set."""
+    block_overrides: BlockOverrides | None = None
     tx_index: Quantity64 | None = None
+    """It is not supported and must not be set."""
 
 
 class DebugTransactionParams(StrictStruct, frozen=True):

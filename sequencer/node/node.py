@@ -279,7 +279,7 @@ async def _run_services(
         get_peer_name=router.get_name,
         archive=store.archive,
     )
-    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive)
+    evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)

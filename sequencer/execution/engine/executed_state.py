@@ -212,11 +212,14 @@ class ExecutedState:
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(header, self.height + 1, expected, self.get_fee_balance(header.payer), fee)
 
-    def make_evm_runner(self) -> EvmRunner:
-        """Return a runner on a hypothetical next block. Nothing that it applies affects the engine."""
+    def make_evm_runner(self, now_ms: int = 0) -> EvmRunner:
+        """Return a runner on the block that would be sealed at `now_ms`. Nothing that it applies affects the engine."""
         vms = {rollup: self._config.vm_factories[rollup](self.get_state(rollup)) for rollup in self._config.evm_rollups}
         return EvmRunner(
-            self._config, BlockContext(self.height + 1, self.time_ms + 1), Journal(self._latest.system), vms
+            self._config,
+            BlockContext(self.height + 1, max(self.time_ms + 1, now_ms)),
+            Journal(self._latest.system),
+            vms,
         )
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:

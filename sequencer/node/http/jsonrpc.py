@@ -15,7 +15,7 @@ import trio
 from msgspec import Raw
 
 from sequencer.api.encoding import StrictStruct, encode_json, from_json, parse_json
-from sequencer.api.errors import ErrorCode, RevertError, RpcError
+from sequencer.api.errors import BytesDataError, ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.http.metrics import RpcMetrics
@@ -118,7 +118,7 @@ async def _refuse_oversized(method: str, params: Params) -> object:
 def encode_error(error: RpcError, request_id: object = None) -> str:
     """Return the text of a JSON-RPC error response."""
     fields: dict[str, object] = {"code": error.code, "message": str(error)}
-    if isinstance(error, RevertError):
+    if isinstance(error, BytesDataError):
         fields["data"] = error.output
     elif error.data is not None:
         fields["data"] = dict(error.data)

@@ -28,7 +28,15 @@ from sequencer.replica.replica import Replica
 class NodeEvmBackend:
     """Serves queries about EVM rollups. `sequencer.node.rpc.eth.backend.EvmBackend` documents the methods."""
 
-    def __init__(self, replica: Replica, publisher: Publisher, reader: BlockReader, archive: Archive | None) -> None:
+    def __init__(
+        self,
+        replica: Replica,
+        publisher: Publisher,
+        reader: BlockReader,
+        archive: Archive | None,
+        get_time_ns: Callable[[], int],
+    ) -> None:
+        self._get_time_ns = get_time_ns
         self._archive = archive
         self._replica = replica
         self._publisher = publisher
@@ -83,12 +91,15 @@ class NodeEvmBackend:
         bundle = self._replica.evm_index.bundles.get(digest)
         return None if bundle is None else next(each for each in bundle.transactions if each.hash == digest)
 
+    def list_pending_transactions(self, rollup: RollupId) -> list[Transaction]:
+        return self._replica.evm_index.list_transactions(rollup)
+
     def list_arrivals(self, rollup: RollupId, seen: int | None) -> tuple[list[Digest], int]:
         index = self._replica.evm_index
         return [] if seen is None else index.list_arrivals(rollup, seen), index.arrivals
 
     def make_runner(self) -> EvmRunner:
-        return self._replica.engine.make_evm_runner()
+        return self._replica.engine.make_evm_runner(self._get_time_ns() // 1_000_000)
 
     def is_syncing(self) -> bool:
         return self._replica.get_statistics().is_behind

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from itertools import islice
 
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import ClientItem
 from sequencer.protocol.primitives import ChannelKey, Digest, RollupId
@@ -43,6 +44,15 @@ class EvmIndex:
         for transaction in bundle.transactions if isinstance(bundle, EvmBundle) else ():
             if self.bundles.get(transaction.hash) is bundle:
                 del self.bundles[transaction.hash]
+
+    def list_transactions(self, rollup: RollupId) -> list[Transaction]:
+        """Return a rollup's transactions in the order of their arrival."""
+        return [
+            transaction
+            for digest, bundle in self.bundles.items()
+            for owner, transaction in zip(bundle.rollups, bundle.transactions, strict=True)
+            if owner == rollup and transaction.hash == digest
+        ]
 
     def list_arrivals(self, rollup: RollupId, seen: int) -> list[Digest]:
         """Return a rollup's transactions among the latest arrivals after the first `seen`, oldest first."""

@@ -114,17 +114,20 @@ class EvmBlock(WireStruct, frozen=True):
     def hash(self) -> bytes:
         return keccak(self.encoded_header)
 
-    def matches_header(self) -> bool:
-        """Return whether the transactions and receipts hash to the roots in the header."""
+    def encode_receipts(self) -> list[bytes]:
+        """Return the receipts as they appear under the receipts root."""
         receipts, gas = [], 0
         for each in self.transactions:
-            if not each.raw:
-                return False
             gas += each.gas_used
             logs = map(rlp.encode, each.logs)
             receipts.append(encode_receipt(each.raw, each.is_success, gas, compute_bloom(each.logs), logs))
-        roots = compute_list_root(each.raw for each in self.transactions), compute_list_root(receipts)
-        return roots == (self.header.transactions_root, self.header.receipts_root)
+        return receipts
+
+    def matches_header(self) -> bool:
+        """Return whether the transactions and receipts hash to the roots in the header."""
+        raws = [each.raw for each in self.transactions]
+        expected = self.header.transactions_root, self.header.receipts_root
+        return all(raws) and (compute_list_root(raws), compute_list_root(self.encode_receipts())) == expected
 
     def find_transaction(self, digest: bytes) -> int | None:
         """Return the index of the transaction with this hash, or None."""

@@ -58,6 +58,11 @@ def make_storage_key(address: bytes, slot: int) -> str:
     return f"s/{address.hex()}/{slot:064x}"
 
 
+def make_storage_prefix(address: bytes) -> str:
+    """Return the start of the keys of all of an account's storage slots."""
+    return f"s/{address.hex()}/"
+
+
 def make_block_hash_key(number: int) -> str:
     """Return the key that holds a block's hash until `BLOCK_HASHES` further blocks are sealed."""
     return f"h/{number % BLOCK_HASHES}"

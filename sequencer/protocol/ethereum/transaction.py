@@ -161,6 +161,11 @@ def sign_transaction(transaction: Transaction, private_key: bytes) -> Transactio
     return structs.replace(transaction, sender=get_address(private_key), v=v, r=r, s=s, raw=raw, hash=keccak(raw))
 
 
+def encode_unsigned(transaction: Transaction) -> bytes:
+    """Return the encoding with zeros in place of a signature, which gives a simulated transaction its hash."""
+    return _wrap(transaction.type, [*_list_fields(transaction), 0, 0, 0])
+
+
 def get_address(private_key: bytes) -> bytes:
     """Return the 20-byte address of a secp256k1 key."""
     return to_address(PrivateKey(private_key).public_key)

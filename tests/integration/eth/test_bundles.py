@@ -56,6 +56,9 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     await node.cluster.start()
 
     assert await node.call("seq_getRawBundle", hashes[2]) == report
+    receipt = await node.call("eth_getTransactionReceipt", hashes[0])
+    assert receipt["bundleHash"] == report["bundleHash"]
+    assert all(fact in receipt["abortReason"] for fact in ("evm-b", "leg 1", "no way"))
     trace = await node.call("seq_getBundleReceipt", hashes[0], path="/")
     steps = "\n".join(format_steps(trace))
     assert trace["id"] == report["bundleHash"]

@@ -63,11 +63,13 @@ async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> Non
     assert await check("eth_uninstallFilter", watched[0])
     for method in ("eth_getBalance", "eth_getTransactionCount", "eth_getCode"):
         await check(method, logger, "latest")
-    for method in ("eth_call", "eth_estimateGas"):
+    for method in ("eth_call", "eth_estimateGas", "eth_createAccessList"):
         await check(method, {"to": logger}, "latest")
+    await check("eth_simulateV1", {"blockStateCalls": [{"calls": [{"to": logger}]}]}, "latest")
+    await check("eth_getStorageValues", {"0x" + logger.hex(): ["0x0"]}, "latest")
     await check("eth_getStorageAt", logger, "0x0", "latest")
     await check("eth_feeHistory", "0x4", "latest", [10, 90.5])
-    constants = "chainId syncing accounts coinbase gasPrice maxPriorityFeePerGas blobBaseFee blockNumber"
+    constants = "chainId syncing accounts coinbase gasPrice maxPriorityFeePerGas baseFee blobBaseFee blockNumber"
     for method in ("net_version", "net_listening", "net_peerCount", *(f"eth_{name}" for name in constants.split())):
         if method in validators:
             await check(method)

@@ -51,11 +51,14 @@ class EvmBackend(Protocol):
     def get_pending_transaction(self, digest: Digest) -> Transaction | None:
         """Return a transaction in the mempool, which may be a leg of a bundle."""
 
+    def list_pending_transactions(self, rollup: RollupId) -> list[Transaction]:
+        """Return a rollup's transactions in the mempool, including the legs of bundles."""
+
     def list_arrivals(self, rollup: RollupId, seen: int | None) -> tuple[list[Digest], int]:
         """Return the transactions that entered the mempool since a position, and the current position."""
 
     def make_runner(self) -> EvmRunner:
-        """Return a runner on a hypothetical next block of all rollups."""
+        """Return a runner on the block of all rollups that would be sealed at the node's current time."""
 
     def is_syncing(self) -> bool:
         """Return whether the node's peers are well ahead of it."""

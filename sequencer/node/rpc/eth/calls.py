@@ -7,17 +7,15 @@ from msgspec import structs
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
 from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.overrides import override_accounts, override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
-from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     DYNAMIC_FEE,
-    MAX_NONCE,
     SET_CODE,
     InvalidTransactionError,
     Transaction,
@@ -25,12 +23,17 @@ from sequencer.protocol.ethereum.transaction import (
 )
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.interface import BlockContext
 
 CALL_STIPEND = 2_300
 ESTIMATE_TOLERANCE = 0.015
 """The search for a gas limit stops within this fraction of the lowest one, as in geth."""
+UNTAKEN_MESSAGE = (
+    "untaken message: the transaction sends a mailbox message that no later leg takes; "
+    "send it in a bundle with a leg that does, and simulate that with seq_simulateRawBundle"
+)
+"""The error of a transaction that succeeds in the EVM, but cannot take effect alone (A35)."""
 
 
 def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas: int, path: str) -> Transaction:
@@ -75,23 +78,26 @@ def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
 
 
 class CallState:
-    """The state after a block, on which unsigned transactions run. Their writes stay in `vm`."""
+    """A state and a block, in which unsigned transactions run. Their writes stay in `vm`."""
 
-    def __init__(self, chain: Chain, state: StateTree, overrides: api.Overrides | None, is_next_block: bool) -> None:
-        """With `is_next_block`, transactions see the next block instead of the one that led to the state."""
-        self.vm, self._chain_id, head = chain.make_vm(state), chain.rollup.chain_id, layout.read_head(state)
-        for address, override in (overrides or {}).items():
-            _apply_override(self.vm, address, override)
-        if is_next_block:  # Contracts such as Uniswap's pairs use more gas once the timestamp has advanced.
-            self._environment = self.vm.get_environment(BlockContext(0, 1_000 * (head.timestamp + 1)))
-        else:
-            self._environment = Environment.from_header(self._chain_id, head)
-        # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
-        self._min_fee = MIN_BASE_FEE if is_next_block else head.base_fee_per_gas
+    def __init__(self, chain: Chain, state: StateTree, environment: Environment, min_fee: int) -> None:
+        self.vm = chain.make_vm(state)
+        self.environment = environment
+        self.min_fee = min_fee
+        """The lowest maximum fee that a call may have, unless it has none."""
+        self._chain = chain
+
+    def override(
+        self, accounts: api.Overrides | None, path: str = "$.overrides", block: api.BlockOverrides | None = None
+    ) -> None:
+        """Apply overrides, which may replace `vm`. Raise `DecodeError` if they are invalid."""
+        self.vm = override_accounts(self._chain, self.vm, accounts, path)
+        self.environment = override_block(self.environment, block)
+        self.min_fee = min(self.min_fee, self.environment.base_fee)
 
     def read(self, call: api.CallObject, max_gas: int, path: str = "$.transaction") -> Transaction:
         """Convert and check a call object, and lower its gas limit to what the sender can pay for."""
-        transaction = read_call(call, self.vm.state, self._environment.base_fee, max_gas, path)
+        transaction = read_call(call, self.vm.state, self.environment.base_fee, max_gas, path)
         self.check(transaction, transaction.min_gas)
         fee, account = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender)
         affordable = (account.balance - transaction.value) // fee if fee else transaction.gas
@@ -99,20 +105,27 @@ class CallState:
 
     def check(self, transaction: Transaction, gas: int) -> None:
         """Raise `RpcError` unless the transaction is valid and can pay for `gas`. Without fees, it is free."""
-        if transaction.chain_id not in (None, self._chain_id):
-            raise make_error(f"chainId does not match node's (have={transaction.chain_id}, want={self._chain_id})")
+        if transaction.chain_id not in (None, chain_id := self._chain.rollup.chain_id):
+            raise make_error(f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})")
         check_call(transaction)
         fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
-        if 0 < fee < self._min_fee:
-            fees = f"maxFeePerGas: {fee}, baseFee: {self._environment.base_fee}"
+        if 0 < fee < self.min_fee:
+            fees = f"maxFeePerGas: {fee}, baseFee: {self.environment.base_fee}"
             raise make_error(f"max fee per gas less than block base fee: {fees}")
         if balance < (cost := gas * fee + transaction.value):
             funds = f"address 0x{transaction.sender.hex()} have {balance} want {cost}"
             raise make_error(f"insufficient funds for gas * price + value: {funds}")
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
-        """Apply a checked transaction."""
-        return await run_sliced(self.vm.execute_transaction(transaction, self._environment, {}, tracer))
+        """Apply a checked transaction as if it were sent alone. If it sends a message, it only pays (A32, A35)."""
+        checkpoint = self.vm.checkpoint()
+        execution = await run_sliced(self.vm.execute_transaction(transaction, self.environment, {}, tracer))
+        mailbox = Mailbox()
+        if not mailbox.apply_logs(0, execution.logs) and not mailbox.open:
+            return execution
+        self.vm.revert(checkpoint)
+        self.vm.charge(transaction, execution.gas_spent)
+        return execution._replace(error=UNTAKEN_MESSAGE, output=b"", gas_used=execution.gas_spent, logs=())
 
     async def try_gas(self, transaction: Transaction, gas: int) -> Execution:
         """Run a checked transaction with this gas limit, and undo it."""
@@ -122,27 +135,39 @@ class CallState:
         return execution
 
 
-async def open_state(chain: Chain, block: api.BlockId | None, overrides: api.Overrides | None = None) -> CallState:
+async def open_state(
+    chain: Chain,
+    block: api.BlockId | None,
+    overrides: api.Overrides | None = None,
+    block_overrides: api.BlockOverrides | None = None,
+) -> CallState:
     """Return the state on which `eth_call` runs. A call sees the given block, or the next one if it is `pending`."""
-    return CallState(chain, await chain.get_state(block), overrides, is_next_block=block == "pending")
+    if block == "pending":
+        return await open_next_block(chain, block, overrides, block_overrides)
+    head = layout.read_head(tree := await chain.get_state(block))
+    state = CallState(chain, tree, Environment.from_header(chain.rollup.chain_id, head), head.base_fee_per_gas)
+    state.override(overrides, block=block_overrides)
+    return state
 
 
-def _apply_override(vm: EvmVM, key: str, override: api.AccountOverride) -> None:
-    path = f"$.overrides.{key[:42]}"
-    address = api.read_address(key, path)
-    account = layout.read_account(vm.state, address)
-    if override.balance is not None:
-        # The VM relies on the supply of ether to keep every sum of balances within 256 bits.
-        account = account._replace(balance=min(override.balance, api.WORD_MAX >> 16))
-    if override.nonce is not None:
-        account = account._replace(nonce=min(override.nonce, MAX_NONCE))
-    if override.code is not None:
-        account = account._replace(code_hash=keccak(override.code))
-        vm.apply_writes(dict(layout.list_code_entries(account.code_hash, override.code)))
-    vm.apply_writes({layout.make_account_key(address): account.to_bytes()})
-    for slot, value in (override.state_diff or {}).items():
-        storage_key = layout.make_storage_key(address, api.read_quantity(slot, f"{path}.stateDiff"))
-        vm.apply_writes({storage_key: rlp.encode_integer(value)})
+async def open_next_block(
+    chain: Chain,
+    block: api.BlockId | None,
+    overrides: api.Overrides | None = None,
+    block_overrides: api.BlockOverrides | None = None,
+) -> CallState:
+    """Return the start of the block that would be sealed now, or that follows an older block by one second."""
+    runner = chain.backend.make_runner()
+    vm = runner.vms[chain.rollup.id]
+    tree, environment = vm.snapshot(), vm.get_environment(runner.block)
+    if block not in (None, "latest", "safe", "finalized", "pending"):
+        parent = layout.read_head(tree := await chain.get_state(block))
+        if parent.number + 1 != environment.number:
+            environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
+    # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
+    state = CallState(chain, tree, environment, MIN_BASE_FEE)
+    state.override(overrides, block=block_overrides)
+    return state
 
 
 def _raise_failure(execution: Execution) -> None:
@@ -155,7 +180,7 @@ def _raise_failure(execution: Execution) -> None:
 async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> bytes:
     """Return a transaction's output."""
     async with slots.hold():
-        state = await open_state(chain, params.block, params.overrides)
+        state = await open_state(chain, params.block, params.overrides, params.block_overrides)
         execution = await state.run(state.read(params.transaction, chain.limits.max_call_gas))
     _raise_failure(execution)
     return execution.output
@@ -164,17 +189,31 @@ async def call(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> b
 async def estimate_gas(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> str:
     """Return a gas limit with which the transaction succeeds in the block after the given one."""
     async with slots.hold():
-        state = CallState(chain, await chain.get_state(params.block), params.overrides, is_next_block=True)
+        state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.genesis.parameters.evm_max_item_gas)
-        execution = await state.try_gas(transaction, enough := transaction.gas)
+        execution = await state.try_gas(transaction, transaction.gas)
         if execution.error == "out of gas":
-            raise make_error(f"gas required exceeds allowance ({enough})")
+            raise make_error(f"gas required exceeds allowance ({transaction.gas})")
         _raise_failure(execution)
-        too_low, guess = execution.gas_spent - 1, guess_gas_limit(transaction, execution.gas_spent)
-        while enough - too_low > ESTIMATE_TOLERANCE * enough:
-            guess = min(guess, (too_low + enough) // 2)
-            if (await state.try_gas(transaction, guess)).error is None:
-                enough = guess
-            else:
-                too_low, guess = guess, 2 * guess
-        return hex(enough)
+        gas, timestamp = await _search_gas(state, transaction, execution), state.environment.timestamp
+        if timestamp == layout.read_head(state.vm.state).timestamp:
+            # The second may end before the block is sealed, and contracts such as Uniswap's pairs then use more gas.
+            state.environment = state.environment._replace(timestamp=timestamp + 1)
+            if (await state.try_gas(transaction, gas)).error is not None:
+                execution = await state.try_gas(transaction, transaction.gas)
+                if execution.error is None:
+                    gas = max(gas, await _search_gas(state, transaction, execution))
+        return hex(gas)
+
+
+async def _search_gas(state: CallState, transaction: Transaction, success: Execution) -> int:
+    """Return about the lowest limit that suffices, given a successful run with the transaction's own limit."""
+    too_low, enough = success.gas_spent - 1, transaction.gas
+    guess = guess_gas_limit(transaction, success.gas_spent)
+    while enough - too_low > ESTIMATE_TOLERANCE * enough:
+        guess = min(guess, (too_low + enough) // 2)
+        if (await state.try_gas(transaction, guess)).error is None:
+            enough = guess
+        else:
+            too_low, guess = guess, 2 * guess
+    return enough

@@ -7,9 +7,9 @@ from msgspec import Raw
 from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.rpc.eth.calls import open_state
+from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.parity_traces import locate_calls
+from sequencer.node.rpc.eth.parity_traces import locate_calls, mark_undone
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing import (
     NOT_RUN,
@@ -55,12 +55,15 @@ async def trace_block(slots: ExecutionSlots, chain: Chain, params: api.DebugBloc
 async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.DebugCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
     options = params.options or api.CallTraceOptions()
-    if options.block_overrides or options.tx_index is not None:
-        raise DecodeError("$.options", "blockOverrides and txIndex are not supported; omit them")
+    if options.tx_index is not None:
+        raise DecodeError("$.options.txIndex", "is not supported; omit it")
     async with slots.hold():
-        state = await open_state(chain, params.block, options.state_overrides)
+        state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
-        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options)))
+        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
+        if execution.error != UNTAKEN_MESSAGE:
+            return Raw(execution.trace)
+        return await run_metered_thread(lambda: _mark_undone(execution.trace, options))
 
 
 def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:
@@ -75,8 +78,12 @@ def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:
     assert trace.json is not None
     if options.tracer == "flatCallTracer":
         return encode(locate_calls(trace, trace.json))
-    if trace.is_undone and options.tracer == "callTracer":
-        return set_members(trace.json, {"error": UNDONE})
-    if trace.is_undone and not options.tracer:
-        return set_members(trace.json, {"failed": True})
-    return Raw(trace.json)
+    return _mark_undone(trace.json, options) if trace.is_undone else Raw(trace.json)
+
+
+def _mark_undone(json: bytes, options: api.TraceOptions) -> Raw:
+    if options.tracer == "flatCallTracer":
+        return encode(mark_undone(json))
+    if options.tracer == "callTracer":
+        return set_members(json, {"error": UNDONE})
+    return Raw(json) if options.tracer else set_members(json, {"failed": True})

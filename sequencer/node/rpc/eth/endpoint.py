@@ -18,7 +18,9 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
 from sequencer.node.rpc.eth import (
+    access_lists,
     address_search,
+    block_simulation,
     calls,
     debug_traces,
     fees,
@@ -26,8 +28,10 @@ from sequencer.node.rpc.eth import (
     otterscan,
     parity_traces,
     queries,
+    receipts,
     simulation,
     submission,
+    txpool,
 )
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
@@ -54,6 +58,7 @@ class Endpoint:
             "eth_accounts": (),
             "eth_coinbase": COINBASE,
             "eth_blobBaseFee": "0x1",
+            "debug_getBadBlocks": (),
         }
         self.handlers = self.bind(
             *[(name, NoParams, partial(_get_constant, value)) for name, value in constants.items()],
@@ -62,12 +67,14 @@ class Endpoint:
             ("eth_syncing", NoParams, queries.get_sync_state),
             ("eth_blockNumber", NoParams, queries.get_block_number),
             ("eth_gasPrice", NoParams, fees.get_gas_price),
+            ("eth_baseFee", NoParams, fees.get_base_fee),
             ("eth_maxPriorityFeePerGas", NoParams, fees.get_priority_fee),
             ("eth_feeHistory", api.FeeHistoryParams, fees.get_fee_history),
             ("eth_getBalance", api.AccountParams, queries.get_balance),
             ("eth_getTransactionCount", api.AccountParams, queries.get_nonce),
             ("eth_getCode", api.AccountParams, queries.get_code),
             ("eth_getStorageAt", api.StorageParams, queries.get_storage),
+            ("eth_getStorageValues", api.StorageValuesParams, queries.get_storage_values),
             ("eth_getBlockByNumber", api.BlockParams, queries.get_block),
             ("eth_getBlockByHash", api.BlockParams, queries.get_block),
             ("eth_getBlockReceipts", api.BlockParams, queries.get_block_receipts),
@@ -79,9 +86,12 @@ class Endpoint:
             ("eth_getTransactionByBlockHashAndIndex", api.IndexParams, queries.get_transaction_at),
             ("eth_getTransactionByHash", api.HashParams, queries.get_transaction),
             ("eth_getRawTransactionByHash", api.HashParams, queries.get_raw_transaction),
-            ("eth_getTransactionReceipt", api.HashParams, queries.get_receipt),
+            ("eth_getTransactionReceipt", api.HashParams, partial(receipts.get_receipt, node)),
             ("eth_call", api.CallParams, partial(calls.call, slots)),
             ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
+            ("eth_createAccessList", api.CallParams, partial(access_lists.create_access_list, slots)),
+            ("eth_simulateV1", api.SimulateParams, partial(block_simulation.simulate_blocks, slots)),
+            ("eth_sendRawTransactionSync", api.SyncSendParams, partial(receipts.send_and_wait, node)),
             ("eth_sendRawTransaction", api.DataParams, partial(submission.send_transaction, node)),
             ("eth_sendRawTransactionConditional", api.ConditionalParams, partial(submission.send_conditional, node)),
             ("eth_getLogs", api.LogParams, logs.get_logs),
@@ -91,6 +101,14 @@ class Endpoint:
             ("eth_getFilterChanges", api.FilterParams, filters.get_changes),
             ("eth_getFilterLogs", api.FilterParams, filters.get_logs),
             ("eth_uninstallFilter", api.FilterParams, filters.uninstall),
+            ("txpool_status", NoParams, txpool.get_status),
+            ("txpool_content", NoParams, txpool.get_content),
+            ("txpool_contentFrom", api.AddressParams, txpool.get_content_from),
+            ("txpool_inspect", NoParams, txpool.inspect),
+            ("debug_getRawHeader", api.BlockParams, queries.get_raw_header),
+            ("debug_getRawBlock", api.BlockParams, queries.get_raw_block),
+            ("debug_getRawReceipts", api.BlockParams, queries.get_raw_receipts),
+            ("debug_getRawTransaction", api.HashParams, queries.get_raw_transaction),
             ("debug_traceTransaction", traces.DebugTransactionParams, partial(debug_traces.trace_transaction, slots)),
             ("debug_traceBlockByNumber", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
             ("debug_traceBlockByHash", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),

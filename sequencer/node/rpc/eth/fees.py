@@ -29,6 +29,11 @@ async def get_priority_fee(chain: Chain, params: NoParams) -> str:
     return hex(_suggest_tip(compute_next_base_fee(chain.head, chain.genesis.parameters)))
 
 
+async def get_base_fee(chain: Chain, params: NoParams) -> str:
+    """Return the base fee of the next block."""
+    return hex(compute_next_base_fee(chain.head, chain.genesis.parameters))
+
+
 async def get_gas_price(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block plus the suggested priority fee."""
     base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)

@@ -14,7 +14,14 @@ from sequencer.api.ethereum import LogFields, format_authorization
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
-from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, LEGACY, SET_CODE, Transaction, parse_transaction
+from sequencer.protocol.ethereum.transaction import (
+    DYNAMIC_FEE,
+    LEGACY,
+    SET_CODE,
+    AccessList,
+    Transaction,
+    parse_transaction,
+)
 
 MAX_INLINE_OBJECTS = 128
 """The number of a block's transactions and logs that can be formatted in a few milliseconds."""
@@ -81,13 +88,18 @@ def format_transaction(transaction: Transaction) -> Json:
     }
     if transaction.type != LEGACY:
         fields["yParity"] = hex(transaction.v)
-        fields["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
+        fields["accessList"] = format_access_list(transaction.access_list)
     if transaction.type >= DYNAMIC_FEE:
         fields["maxFeePerGas"] = hex(transaction.max_fee_per_gas)
         fields["maxPriorityFeePerGas"] = hex(transaction.max_priority_fee_per_gas)
     if transaction.type == SET_CODE:
         fields["authorizationList"] = list(map(format_authorization, transaction.authorizations))
     return fields
+
+
+def format_access_list(access_list: AccessList) -> list[Json]:
+    """Return an EIP-2930 access list."""
+    return [{"address": address, "storageKeys": keys} for address, keys in access_list]
 
 
 def format_log(log: Log) -> LogFields:
@@ -115,10 +127,13 @@ class BlockFormatter:
         transactions = [
             self.format_transaction(i) if is_hydrated else self.block.transactions[i].hash for i in self.indices
         ]
-        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self.block.transactions)
-        size = len(rlp.join((self.block.encoded_header, body, rlp.encode(()), rlp.encode(()))))
-        fields = {"size": hex(size), "transactions": transactions, "uncles": [], "withdrawals": []}
+        fields = {"size": hex(len(self.encode_block())), "transactions": transactions, "uncles": [], "withdrawals": []}
         return format_header(self.block.header) | fields
+
+    def encode_block(self) -> bytes:
+        """Return the block in Ethereum's encoding, with empty lists of uncles and withdrawals."""
+        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self.block.transactions)
+        return rlp.join((self.block.encoded_header, body, rlp.encode(()), rlp.encode(())))
 
     def decode(self, index: int) -> Transaction:
         """Return a transaction with its sender, but without the signers of its authorizations."""
@@ -132,7 +147,10 @@ class BlockFormatter:
 
     def format_receipt(self, index: int) -> Json:
         included, transaction = self.block.transactions[index], self.decode(index)
+        bundle = {} if included.item_id == transaction.hash else {"bundleHash": included.item_id}
         return {
+            **bundle,
+            **({"revertData": included.revert_data} if included.revert_data else {}),
             **self._position,
             "transactionHash": transaction.hash,
             "transactionIndex": hex(index),

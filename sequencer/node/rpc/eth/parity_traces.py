@@ -12,7 +12,7 @@ from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
-from sequencer.node.rpc.eth.calls import open_state
+from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.tracing import (
@@ -34,7 +34,7 @@ from sequencer.protocol.ethereum.transaction import (
     recover_sender,
 )
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.evm.execution import Execution, Tracer
 
 MAX_FILTER_BLOCKS = 256
 _CALLS: api.TraceTypes = frozenset(["trace"])
@@ -144,7 +144,9 @@ async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.TraceCallP
     async with slots.hold():
         state = await open_state(chain, params.block, params.overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
-        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types)))
+        return await _format_call(
+            await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+        )
 
 
 async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCallsParams) -> Raw:
@@ -153,7 +155,7 @@ async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCall
         state, recorder, traces = await open_state(chain, params.block), Recorder(chain), []
         for index, (call, types) in enumerate(params.calls):
             transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
-            traces.append(Raw(await recorder.trace_call(state, transaction, _make_tracer(chain, types))))
+            traces.append(await _format_call(await recorder.trace_call(state, transaction, _make_tracer(chain, types))))
         return encode(traces)
 
 
@@ -176,7 +178,9 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
             problem = "nonce too low" if transaction.nonce < nonce else "nonce too high"
             raise make_error(f"{problem}: next nonce {nonce}, tx nonce {transaction.nonce}")
         state.check(transaction, transaction.gas)
-        return Raw(await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types)))
+        return await _format_call(
+            await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+        )
 
 
 def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
@@ -194,11 +198,21 @@ def _make_tracer(chain: Chain, types: api.TraceTypes) -> Tracer:
     return Tracer(True, encode_json(sorted(types)), chain.limits.max_trace_bytes)
 
 
-def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
+def mark_undone(calls: bytes | Raw) -> list[Raw]:
+    """Return the elements of a JSON array of calls, with the error of an aborted bundle in the outermost one."""
     parts = split_array(calls)
-    if trace.is_undone and parts:
-        parts[0] = set_members(parts[0], {"error": UNDONE})
-    return parts
+    return [set_members(call, {"error": UNDONE}) for call in parts[:1]] + parts[1:]
+
+
+def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
+    return mark_undone(calls) if trace.is_undone else split_array(calls)
+
+
+async def _format_call(execution: Execution) -> Raw:
+    if execution.error != UNTAKEN_MESSAGE:
+        return Raw(execution.trace)
+    json = execution.trace
+    return await run_metered_thread(lambda: set_members(json, {"trace": mark_undone(split_object(json)["trace"])}))
 
 
 def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:

@@ -6,6 +6,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import read_account, read_code, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -43,6 +44,35 @@ async def get_code(chain: Chain, params: api.AccountParams) -> bytes:
 async def get_storage(chain: Chain, params: api.StorageParams) -> bytes:
     """Return the 32 bytes of a storage slot."""
     return read_storage(await chain.get_state(params.block), params.address, params.slot).to_bytes(32)
+
+
+async def get_storage_values(chain: Chain, params: api.StorageValuesParams) -> dict[str, list[bytes]]:
+    """Return several storage slots of several accounts."""
+    if sum(max(1, len(slots)) for slots in params.requests.values()) > api.MAX_STORAGE_SLOTS:
+        raise DecodeError("$.requests", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
+    state, values = await chain.get_state(params.block), {}
+    for key, slots in params.requests.items():
+        address = api.read_address(key, f"$.requests.{key[:42]}")
+        values[key.lower()] = [read_storage(state, address, slot).to_bytes(32) for slot in slots]
+    return values
+
+
+async def get_raw_header(chain: Chain, params: api.BlockParams) -> bytes | None:
+    """Return a header in RLP."""
+    block = await chain.get_block(params.block)
+    return None if block is None else block.encoded_header
+
+
+async def get_raw_block(chain: Chain, params: api.BlockParams) -> bytes | None:
+    """Return a block in RLP."""
+    block = await chain.get_block(params.block)
+    return None if block is None else await run_on_block(block, BlockFormatter.encode_block)
+
+
+async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes] | None:
+    """Return the receipts of a block in the encoding of EIP-2718."""
+    block = await chain.get_block(params.block)
+    return None if block is None else await run_on_block(block, lambda each: each.block.encode_receipts())
 
 
 async def get_block(chain: Chain, params: api.BlockParams) -> Json | None:

@@ -1,4 +1,4 @@
-"""`seq_simulateRawBundle`, which runs a bundle as the only item of a next block and estimates the gas of its legs.
+"""`seq_simulateRawBundle`, which runs a bundle as the only item of the next block and estimates the gas of its legs.
 
 `eth_estimateGas` cannot do this, because a leg may depend on the writes and messages of earlier legs.
 """
@@ -26,7 +26,7 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.binding import add_marker, get_markers
-from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.state import read_account, read_head
 from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
     Transaction,
@@ -37,11 +37,9 @@ from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, make_evm_bu
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
-
-TIME_ADVANCE_MS = 1_000
-"""Some contracts use more gas once the timestamp has advanced, so the simulated block is a second after the last."""
 
 
 async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.BundleParams) -> api.SimulatedBundle:
@@ -51,6 +49,8 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
         bundle, open_legs = await _read_bundle(params.bundle, base, chain.genesis.item_rules)
         result = await _run(base, bundle)
         estimates = await _estimate(base, bundle, result, open_legs)
+        if open_legs and any(_repeats_timestamp(base, rollup) for rollup in bundle.rollups):
+            estimates = await _cover_next_second(base, bundle, result, estimates)
     legs = []
     for index, (transaction, receipt) in enumerate(zip(bundle.transactions, result.receipts, strict=True)):
         execution = result.executions[index] if index < len(result.executions) else None
@@ -144,11 +144,32 @@ def _find_affordable_gas(bundle: EvmBundle, open_legs: Sequence[int], runner: Ev
     return limits
 
 
+def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
+    vms = {rollup: base.config.vm_factories[rollup](vm.snapshot()) for rollup, vm in base.vms.items()}
+    block = BlockContext(base.block.height, base.block.time_ms + delay_ms)
+    return EvmRunner(base.config, block, Journal(base.system.base), vms)
+
+
+def _repeats_timestamp(runner: EvmRunner, rollup: RollupId) -> bool:
+    vm = runner.vms[rollup]
+    return vm.get_environment(runner.block).timestamp == read_head(vm.state).timestamp
+
+
+async def _cover_next_second(
+    base: EvmRunner, bundle: EvmBundle, first: EvmResult, limits: dict[int, int]
+) -> dict[int, int]:
+    """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas."""
+    later = _copy_runner(base, 1_000)
+    if later.check(bundle, reserved={}) or (result := await _run(later, bundle)).outcome != first.outcome:
+        return limits
+    return {
+        index: max(gas, limits[index]) for index, gas in (await _estimate(later, bundle, result, [*limits])).items()
+    }
+
+
 async def _run(base: EvmRunner, bundle: EvmBundle) -> EvmResult:
     """Run the bundle on a copy of the untouched runner `base`. Its nonces may be ahead of the state."""
-    vms = {rollup: base.config.vm_factories[rollup](vm.snapshot()) for rollup, vm in base.vms.items()}
-    block = BlockContext(base.block.height, base.block.time_ms + TIME_ADVANCE_MS)
-    runner = EvmRunner(base.config, block, Journal(base.system.base), vms)
+    runner = _copy_runner(base)
     if rejection := base.check(bundle, reserved={}):
         raise make_rejection_error(rejection)
     return await run_sliced(runner.apply(bundle))

@@ -21,7 +21,7 @@ from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.vm.evm.execution import Tracer
+from sequencer.vm.evm.execution import Execution, Tracer
 from sequencer.vm.evm.replay import Replay
 
 UNDONE = "bundle aborted"
@@ -57,12 +57,12 @@ class Recorder:
         if self._bytes_left < 0:
             raise _make_size_error()
 
-    async def trace_call(self, state: CallState, transaction: Transaction, tracer: Tracer) -> bytes:
-        """Apply a checked transaction to the state, and return its trace."""
+    async def trace_call(self, state: CallState, transaction: Transaction, tracer: Tracer) -> Execution:
+        """Apply a checked transaction to the state, and return its result with the trace."""
         with _report_size():
-            trace = (await state.run(transaction, self._limit(tracer))).trace
-        self.count(len(trace))
-        return trace
+            execution = await state.run(transaction, self._limit(tracer))
+        self.count(len(execution.trace))
+        return execution
 
     async def trace_block(self, block: EvmBlock, tracer: Tracer, only: int | None = None) -> list[TransactionTrace]:
         """Return the traces of a block's transactions, or `only` that of the one at this index."""

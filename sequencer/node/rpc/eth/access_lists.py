@@ -1,0 +1,55 @@
+"""`eth_createAccessList`, which lists the accounts and storage slots that a transaction uses (EIP-2930)."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec import structs
+
+from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth.calls import open_next_block
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.objects import Json, format_access_list
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing import Recorder
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, AccessList, Transaction
+from sequencer.vm.evm.execution import Tracer
+
+MAX_ROUNDS = 8
+"""A list changes the remaining gas, which can change what the code accesses, so the call runs until it is stable."""
+_PRECOMPILES = frozenset(number.to_bytes(ADDRESS_BYTES) for number in (*range(1, 0x12), 0x100))
+
+
+class _Account(msgspec.Struct):
+    storage: dict[str, str] = {}
+
+
+async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.CallParams) -> Json:
+    """Return the access list of a transaction in the next block, and the gas that it uses with that list."""
+    tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
+    async with slots.hold():
+        state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
+        transaction = state.read(params.transaction, chain.genesis.parameters.evm_max_item_gas)
+        for _ in range(MAX_ROUNDS):
+            checkpoint = state.vm.checkpoint()
+            execution = await Recorder(chain).trace_call(state, transaction, tracer)
+            state.vm.revert(checkpoint)
+            access_list = _extend_list(transaction, execution.trace, state.environment.coinbase)
+            if access_list == transaction.access_list:
+                error = {} if execution.error is None else {"error": execution.error}
+                return {"accessList": format_access_list(access_list), "gasUsed": hex(execution.gas_used), **error}
+            transaction = structs.replace(transaction, access_list=access_list)
+            state.check(transaction, transaction.gas)
+    raise make_error(f"the transaction accesses new state in each of {MAX_ROUNDS} runs; write its access list by hand")
+
+
+def _extend_list(transaction: Transaction, prestate: bytes, coinbase: bytes) -> AccessList:
+    """Add what the transaction accessed to its list. An account that is warm anyway is added only for its slots."""
+    warm = {transaction.sender, transaction.to or transaction.created_address, coinbase, *_PRECOMPILES}
+    warm.update(each.authority for each in transaction.authorizations)
+    entries: dict[bytes, dict[bytes, None]] = {}
+    for address, keys in transaction.access_list:
+        entries.setdefault(address, {}).update(dict.fromkeys(keys))
+    for text, account in msgspec.json.decode(prestate, type=dict[str, _Account]).items():
+        if (address := bytes.fromhex(text[2:])) not in warm or account.storage:
+            entries.setdefault(address, {}).update(dict.fromkeys(bytes.fromhex(key[2:]) for key in account.storage))
+    return tuple((address, tuple(keys)) for address, keys in entries.items())

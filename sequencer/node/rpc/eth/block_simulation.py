@@ -1,0 +1,237 @@
+"""`eth_simulateV1`, which runs calls in a series of hypothetical blocks of one rollup."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from functools import partial
+
+import msgspec
+from msgspec import structs
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.rpc.eth.calls import CallState, open_next_block
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.objects import BlockFormatter, Json
+from sequencer.node.rpc.eth.overrides import override_block
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.tracing import Recorder
+from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee, encode_excess
+from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.revert import describe_revert
+from sequencer.protocol.ethereum.transaction import Transaction, encode_unsigned
+from sequencer.protocol.ethereum.trie import compute_list_root
+from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
+
+ETHER_ADDRESS = b"\xee" * 20
+"""The address from which `traceTransfers` reports transfers of ether as ERC-20 logs (ERC-7528)."""
+TRANSFER_TOPIC = keccak(b"Transfer(address,address,uint256)")
+LOG_BYTES = 1_200
+"""About the JSON of a log without its data."""
+MIN_CALL_GAS = 21_000
+
+
+class SimulationCode(enum.IntEnum):
+    """The error codes that ethereum/execution-apis defines for this method."""
+
+    VM_ERROR = -32015
+    NONCE_TOO_LOW = -38010
+    NONCE_TOO_HIGH = -38011
+    FEE_TOO_LOW = -38012
+    INTRINSIC_GAS = -38013
+    INSUFFICIENT_FUNDS = -38014
+    BLOCK_FULL = -38015
+    BLOCK_NUMBER = -38020
+    TIMESTAMP = -38021
+    CLIENT_LIMIT = -38026
+
+
+_CODES_BY_MESSAGE = {
+    "max fee per gas less than": SimulationCode.FEE_TOO_LOW,
+    "intrinsic gas too low": SimulationCode.INTRINSIC_GAS,
+    "insufficient gas for floor": SimulationCode.INTRINSIC_GAS,
+    "insufficient funds": SimulationCode.INSUFFICIENT_FUNDS,
+}
+
+
+async def simulate_blocks(slots: ExecutionSlots, chain: Chain, params: api.SimulateParams) -> list[Json]:
+    """Return the simulated blocks, each with the results of its calls."""
+    async with slots.hold():
+        simulation = _Simulation(chain, await open_next_block(chain, params.block), params.request)
+        for index, block in enumerate(params.request.block_state_calls):
+            await simulation.add_block(block, f"$.request.blockStateCalls[{index}]")
+        return simulation.results
+
+
+class _Simulation:
+    """The blocks of one request. Their calls share `max_call_gas`, and their results share `max_trace_bytes`."""
+
+    def __init__(self, chain: Chain, state: CallState, request: api.SimulationRequest) -> None:
+        self.results: list[Json] = []
+        self._chain = chain
+        self._state = state
+        self._request = request
+        self._recorder = Recorder(chain)
+        self._gas_left = chain.limits.max_call_gas
+        self._next = state.environment
+        """The next block, before any overrides."""
+
+    async def add_block(self, block: api.SimulatedBlockCalls, path: str) -> None:
+        """Simulate a block, after empty ones if it skips numbers."""
+        number = override_block(self._next, block.block_overrides).number
+        if number < self._next.number:
+            raise RpcError(SimulationCode.BLOCK_NUMBER, f"block numbers must be in order: {number} (at {path})")
+        if len(self.results) + number - self._next.number >= api.MAX_SIMULATED_BLOCKS or number == U64_MAX:
+            raise RpcError(SimulationCode.CLIENT_LIMIT, f"too many blocks (limit: {api.MAX_SIMULATED_BLOCKS})")
+        while self._next.number < number:
+            await self._run_block(api.SimulatedBlockCalls(), path)
+        await self._run_block(block, path)
+
+    async def _run_block(self, block: api.SimulatedBlockCalls, path: str) -> None:
+        await cpu_checkpoint()
+        state, parent = self._state, layout.read_head(self._state.vm.state)
+        default = self._next if self._request.validation else self._next._replace(base_fee=0)
+        environment = state.environment = override_block(default, block.block_overrides)
+        if environment.timestamp < parent.timestamp:
+            problem = f"block timestamps must be in order: {environment.timestamp} < {parent.timestamp}"
+            raise RpcError(SimulationCode.TIMESTAMP, f"{problem} (at {path})")
+        state.min_fee = environment.base_fee
+        state.override(block.state_overrides, f"{path}.stateOverrides")
+        calls, gas_left = list[tuple[Transaction, Execution]](), environment.gas_limit
+        for index, call in enumerate(block.calls or ()):
+            transaction = self._read(call, gas_left, f"{path}.calls[{index}]")
+            execution = await self._run(transaction)
+            gas_left -= execution.gas_used
+            self._gas_left -= execution.gas_spent
+            calls.append((transaction, execution))
+        header, result = await run_metered_thread(partial(self._seal, parent, environment, calls))
+        state.vm.apply_writes(dict(layout.list_head_entries(header)))
+        self.results.append(result)
+        self._next = environment._replace(
+            number=header.number + 1,
+            timestamp=min(header.timestamp + 1, U64_MAX),
+            base_fee=compute_next_base_fee(header, self._chain.genesis.parameters),
+            prev_randao=keccak(header.hash),
+        )
+
+    def _read(self, call: api.CallObject, block_gas: int, path: str) -> Transaction:
+        if (call.gas or MIN_CALL_GAS) > block_gas:
+            raise RpcError(SimulationCode.BLOCK_FULL, f"block gas limit reached: {block_gas} gas is left (at {path})")
+        if self._gas_left < MIN_CALL_GAS:
+            raise RpcError(SimulationCode.CLIENT_LIMIT, f"the calls exceed rpc.limits.max_call_gas (at {path})")
+        state, max_gas = self._state, min(block_gas, self._gas_left)
+        try:
+            transaction = state.read(call, max_gas, path)
+            state.check(transaction, min(call.gas or 0, max_gas))
+        except RpcError as error:
+            codes = (code for start, code in _CODES_BY_MESSAGE.items() if str(error).startswith(start))
+            raise RpcError(next(codes, error.code), f"{error} (at {path})") from None
+        if self._request.validation:
+            nonce, base_fee = layout.read_account(state.vm.state, transaction.sender).nonce, state.environment.base_fee
+            nonces = f"next nonce {nonce}, tx nonce {transaction.nonce} (at {path})"
+            if transaction.nonce < nonce:
+                raise RpcError(SimulationCode.NONCE_TOO_LOW, f"nonce too low: {nonces}")
+            if transaction.nonce > nonce:
+                raise RpcError(SimulationCode.NONCE_TOO_HIGH, f"nonce too high: {nonces}")
+            if transaction.max_fee_per_gas < base_fee:
+                fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {base_fee} (at {path})"
+                raise RpcError(SimulationCode.FEE_TOO_LOW, f"max fee per gas less than block base fee: {fees}")
+        return structs.replace(transaction, chain_id=self._chain.rollup.chain_id)
+
+    async def _run(self, transaction: Transaction) -> Execution:
+        if self._request.trace_transfers:
+            options = '{"tracer":"callTracer","tracerConfig":{"withLog":true}}'
+            tracer = Tracer(False, options, self._chain.limits.max_trace_bytes)
+            execution = await self._recorder.trace_call(self._state, transaction, tracer)
+        else:
+            execution = await self._state.run(transaction)
+        self._recorder.count(2 * len(execution.output) + sum(LOG_BYTES + 2 * len(log.data) for log in execution.logs))
+        return execution
+
+    def _seal(
+        self, parent: Header, environment: Environment, calls: list[tuple[Transaction, Execution]]
+    ) -> tuple[Header, Json]:
+        """Return a block's header, whose state root is zero, and its result."""
+        included = [_make_receipt(*call) for call in calls]
+        gas_used = sum(each.gas_used for each in included)
+        header = Header(
+            parent_hash=parent.hash,
+            coinbase=environment.coinbase,
+            transactions_root=compute_list_root(each.raw for each in included),
+            receipts_root=compute_list_root(EvmBlock(0, b"", tuple(included)).encode_receipts()),
+            logs_bloom=compute_bloom(log for each in included for log in each.logs).to_bytes(BLOOM_BYTES),
+            number=environment.number,
+            gas_limit=environment.gas_limit,
+            gas_used=gas_used,
+            timestamp=environment.timestamp,
+            extra_data=encode_excess(parent, gas_used, environment.timestamp, self._chain.genesis.parameters),
+            prev_randao=environment.prev_randao,
+            base_fee_per_gas=environment.base_fee,
+        )
+        for index, (_, execution) in enumerate(calls):
+            if execution.trace and execution.error is None:
+                logs = _merge_logs(msgspec.json.decode(execution.trace, type=_Frame), iter(execution.logs))
+                included[index] = structs.replace(included[index], logs=tuple(logs))
+        formatter = BlockFormatter(EvmBlock(self._chain.rollup.id, header.to_bytes(), tuple(included)))
+        results = [_format_call(formatter, index, execution) for index, (_, execution) in enumerate(calls)]
+        return header, formatter.format_block(bool(self._request.return_full_transactions)) | {"calls": results}
+
+
+def _make_receipt(transaction: Transaction, execution: Execution) -> IncludedTransaction:
+    raw, is_success = encode_unsigned(transaction), execution.error is None
+    return IncludedTransaction(
+        raw, transaction.sender, keccak(raw), is_success, execution.gas_used, execution.logs, b""
+    )
+
+
+def _format_call(formatter: BlockFormatter, index: int, execution: Execution) -> Json:
+    result: Json = {
+        "status": hex(execution.error is None),
+        "returnData": execution.output,
+        "gasUsed": hex(execution.gas_used),
+        "maxUsedGas": hex(execution.gas_spent),
+        "logs": list(formatter.format_logs(index, list(enumerate(formatter.block.transactions[index].logs)))),
+    }
+    if execution.error == REVERTED:
+        code, message = int(ErrorCode.EXECUTION_REVERTED), describe_revert(execution.output)
+        result["error"] = {"code": code, "message": message, "data": execution.output}
+    elif execution.error is not None:
+        result["error"] = {"code": int(SimulationCode.VM_ERROR), "message": execution.error}
+    return result
+
+
+class _FrameLog(msgspec.Struct):
+    position: str
+    """The number of the frame's calls that precede the log."""
+
+
+class _Frame(msgspec.Struct):
+    """The part of the `callTracer`'s result that places transfers among logs."""
+
+    type: str
+    sender: str = msgspec.field(name="from")
+    to: str = "0x"
+    value: str = "0x0"
+    error: str | None = None
+    logs: list[_FrameLog] = []
+    calls: list[_Frame] = []
+
+
+def _merge_logs(root: _Frame, emitted: Iterator[Log]) -> Iterator[Log]:
+    """Yield the emitted logs and one for each transfer of ether, in the order of execution."""
+    stack: list[_Frame | _FrameLog] = [root]
+    while stack:
+        if isinstance(step := stack.pop(), _FrameLog):
+            yield next(emitted)
+        elif step.error is None:
+            if (value := int(step.value, 16)) and step.type not in ("DELEGATECALL", "CALLCODE"):
+                parties = (bytes.fromhex(each[2:]).rjust(32, b"\0") for each in (step.sender, step.to))
+                yield Log(ETHER_ADDRESS, (TRANSFER_TOPIC, *parties), value.to_bytes(32))
+            inner: list[tuple[int, _Frame | _FrameLog]] = [(int(log.position, 16), log) for log in step.logs]
+            inner += enumerate(step.calls)
+            stack += reversed([each for _, each in sorted(inner, key=lambda pair: pair[0])])
