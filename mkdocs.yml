@@ -65,6 +65,7 @@ nav:
       - Applications:
           - guides/bundles.md
           - guides/evm.md
+          - guides/migration.md
           - guides/encrypted-bundles.md
           - guides/margin.md
           - guides/markets.md

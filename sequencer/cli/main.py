@@ -11,13 +11,13 @@ import typer
 from typer.core import TyperGroup
 
 from sequencer import __version__
-from sequencer.cli import account, bridge, bundle, init, node, proof, query, stake
+from sequencer.cli import account, bridge, bundle, init, new, node, proof, query, stake
 from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
 
 SECTIONS = {
-    "Run": ("devnet", "init", "node"),
+    "Run": ("devnet", "new", "init", "node"),
     "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "example"),
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
@@ -40,6 +40,7 @@ app = typer.Typer(
 )
 app.command(cls=SectionedCommand)(devnet.devnet)
 app.command(cls=SectionedCommand)(init.init)
+app.command()(new.new)
 app.command()(query.status)
 app.command()(workloads.example)
 app.command()(simulate.simulate)

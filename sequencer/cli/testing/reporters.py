@@ -158,6 +158,8 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     external_vms = [rollup["vm"] for rollup in ready["rollups"] if rollup["kind"] == "external"]
     for url in [rollup["eth_rpc"] for rollup in ready["rollups"] if "eth_rpc" in rollup][:1]:
         yield f"cast block --rpc-url {url}", "Use any Ethereum tool; --private-key takes the key above"
+    if embedded.get("evm-a") == embedded.get("evm-b") == EVM_VM:
+        yield f"{program} new my-app", "Create a forge and viem project for both chains"
     if list(embedded.values()).count(EVM_VM) >= 2:
         yield f"{program} example arbitrage", "Trade on two EVM chains, separately and as a bundle"
     if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:

@@ -1,0 +1,53 @@
+"""The `new` command, which creates a forge and viem project from the files in `template`."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+from pathlib import Path
+from typing import Annotated
+
+from typer import Argument
+
+from sequencer.cli.common import CommandError, JsonFlag
+from sequencer.cli.output import print_json, print_line, print_result
+
+TEMPLATE = Path(__file__).with_name("template")
+SOURCES = Path(__file__).parents[1] / "api/contracts/src"
+CONTRACTS = ("BridgedToken.sol", "IMailbox.sol", "Token.sol")
+RENAMED = {"gitignore": ".gitignore", "README.txt": "README.md"}
+"""Under their real names, these files would apply to this repository and its documentation."""
+
+
+def new(
+    directory: Annotated[Path, Argument(metavar="DIR", help="A new or empty directory.")], as_json: JsonFlag = False
+) -> None:
+    """Create a cross-chain project for forge and viem.
+
+    It has a bridged token, a library for testing bundles in Solidity, a test, and a script that deploys to a devnet's
+    two EVM chains and sends bundles.
+    """
+    if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
+        raise CommandError(f"DIR: {directory} is not an empty directory; choose a new one")
+    files = {str(path.relative_to(TEMPLATE)): path for path in TEMPLATE.rglob("*") if path.is_file()}
+    files = {RENAMED.get(name, name): path for name, path in files.items()}
+    files |= {f"src/{name}": SOURCES / name for name in CONTRACTS}
+    for name, source in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, directory / name)  # An installation's files may be read-only, so their mode is dropped.
+    if as_json:
+        print_json({"directory": str(directory), "files": sorted(files)})
+        return
+    print_line(f"Created {directory}. It needs Foundry and Node.js.", "bold")
+    print_line("\nStart the chains in another terminal, and leave them running", "bold cyan")
+    print_line("  sequencer devnet")
+    print_line("\nThen run", "bold cyan")
+    steps = {
+        f"cd {shlex.quote(str(directory))}": "Enter the project",
+        "forge test": "Run bundles on forks of both chains",
+        "npm install": "Install viem",
+        "npm run deploy": "Deploy to both chains, and send a bundle that commits and one that aborts",
+        "sequencer bundle trace ID": "Show why it aborted; the script prints this command with the id",
+    }
+    print_result(steps, indent="  ")
+    print_line("\nIf the devnet prints an RPC URL other than http://127.0.0.1:8600, export it as SEQUENCER_RPC first.")
