@@ -27,6 +27,7 @@ from sequencer.cli.common import (
     read_file,
     reject_options,
     require_known,
+    resolve_url,
 )
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
@@ -185,13 +186,25 @@ def simulate(
 
 
 @app.command()
-def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) -> None:
-    """Show how a bundle was ordered and decided."""
+def trace(
+    bundle_id: BundleId,
+    abi: Annotated[
+        list[Path] | None,
+        Option(metavar="PATH", help="An ABI, an artifact or a directory of them (default: ./out and ./artifacts)."),
+    ] = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show how a bundle was ordered and decided.
+
+    For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
+    """
     receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
     require_known(url, bundle_id, receipt["status"])
-    steps = format_steps(receipt)
+    tree, failures = _trace_calls(url, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
+    steps = format_steps({**receipt, "failures": failures})
     if as_json:
-        print_json({**receipt, "explanation": explain(receipt), "steps": steps})
+        print_json({**receipt, "explanation": explain(receipt), "steps": steps, "call_tree": tree})
         return
     fields = {name: receipt[name] for name in ("id", "status", "fee", "is_final")}
     if list_ethereum_legs(receipt):
@@ -199,6 +212,27 @@ def trace(bundle_id: BundleId, url: RpcUrl = None, as_json: JsonFlag = False) ->
     print_result(fields)
     for step in steps:
         print_line(f"  {step}")
+    if tree:
+        print_line("\n".join(("", *tree)))
+
+
+def _trace_calls(
+    url: str | None, receipt: Mapping[str, Any], abi_paths: Sequence[Path]
+) -> tuple[list[str], list[Mapping[str, Any]]]:
+    """Return the lines of the call tree, and the receipt's failures with their errors decoded."""
+    import trio
+
+    from sequencer.cli import call_tree
+    from sequencer.cli.abi_decoder import load_decoder
+    from sequencer.sdk.transport import Endpoint
+
+    async def fetch() -> list[call_tree.TracedLeg]:
+        async with Endpoint(resolve_url(url)) as node:
+            return await call_tree.fetch_legs(node, receipt)
+
+    decoder, legs = load_decoder(abi_paths), trio.run(fetch)
+    tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
+    return tree, call_tree.name_custom_errors(receipt, legs, decoder)
 
 
 @app.command()

@@ -57,8 +57,14 @@ def format_failure(failure: Mapping[str, Any]) -> str:
     from sequencer.api.errors import describe_code, describe_path
 
     place = f"{describe_path(failure['path'])} on {failure['rollup']}"
-    text = f"{place}: {describe_code(failure['code'])}; expected {failure['expected']}, got {failure['actual']}"
-    # A contract chooses its revert reason, which could otherwise contain terminal escape sequences.
+    text = f"{place}: {describe_code(failure['code'])}"
+    if failure["code"] != "UNTAKEN_MESSAGE":  # Its values only repeat the description.
+        text += f"; expected {failure['expected']}, got {failure['actual']}"
+    return escape(text)
+
+
+def escape(text: str) -> str:
+    """Make text safe to print. A contract chooses its strings, which could contain terminal escape sequences."""
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 

@@ -234,12 +234,12 @@ def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
 
 
 def _format_constructor(abi: Sequence[Mapping[str, Any]]) -> str:
-    return _format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
+    return format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
 
 
-def _format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
+def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
     """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
-    types = (each["type"].replace("tuple", _format_tuple(each.get("components", ()))) for each in parameters)
+    types = (each["type"].replace("tuple", format_tuple(each.get("components", ()))) for each in parameters)
     return f"({','.join(types)})"
 
 

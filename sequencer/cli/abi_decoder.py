@@ -1,0 +1,164 @@
+"""Describe calls, results, logs and errors in Solidity's notation, using the ABIs in a project's build artifacts."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from eth_abi.abi import decode
+from eth_abi.exceptions import ABITypeError, DecodingError, ParseError
+
+from sequencer.api.contracts import list_contracts, load_contract
+from sequencer.cli.common import CommandError, read_file
+from sequencer.cli.evm import MAX_ARTIFACT_BYTES, format_tuple
+from sequencer.cli.keyring import is_ethereum_address
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.revert import decode_revert_reason
+
+DEFAULT_DIRECTORIES = (Path("out"), Path("artifacts"))
+"""Where forge and Hardhat write their artifacts."""
+MAX_SHOWN_BYTES = 68
+_INVALID_ARTIFACT = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
+
+
+class _Parameter(NamedTuple):
+    name: str
+    type: str
+    is_indexed: bool
+
+
+class _Entry(NamedTuple):
+    """A function, event or error."""
+
+    name: str
+    inputs: list[_Parameter]
+    outputs: list[_Parameter]
+
+
+class AbiDecoder:
+    """Finds functions and errors by their selectors, and events by their topics. Unknown data stays in hex."""
+
+    def __init__(self) -> None:
+        self._entries: dict[tuple[str, bytes], list[_Entry]] = {}
+
+    def add(self, abi: Iterable[Mapping[str, Any]]) -> None:
+        """Learn an ABI. Where several have the same selector, the first that fits the data is used."""
+        for each in abi:
+            if (kind := each["type"]) in ("function", "event", "error"):
+                digest = keccak(f"{each['name']}{format_tuple(each['inputs'])}".encode())
+                entry = _Entry(
+                    each["name"], _read_parameters(each["inputs"]), _read_parameters(each.get("outputs", ()))
+                )
+                entries = self._entries.setdefault((kind, digest if kind == "event" else digest[:4]), [])
+                if entry not in entries:
+                    entries.append(entry)
+
+    def describe_call(self, data: bytes) -> str | None:
+        """Return a call such as `transfer(to: 0x…, value: 7)`, or None if its function is unknown."""
+        return self._describe("function", data)
+
+    def describe_output(self, call: bytes, output: bytes) -> str:
+        """Return what a call returned."""
+        for entry in self._entries.get(("function", call[:4]), ()):
+            if entry.outputs and (values := _decode(entry.outputs, output)) is not None:
+                return _format_arguments(entry.outputs, values)
+        return format_bytes(output)
+
+    def describe_error(self, data: bytes) -> str:
+        """Return the reason in revert data, which may be `Error(string)`, `Panic(uint256)` or a custom error."""
+        if (reason := decode_revert_reason(data)) is not None:
+            return _format_value(reason, "string") if len(data) > 36 else f"a panic ({reason})"
+        return self._describe("error", data) or (f"the unknown error {format_bytes(data)}" if data else "no reason")
+
+    def describe_log(self, topics: Sequence[bytes], data: bytes) -> str:
+        """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`."""
+        for entry in self._entries.get(("event", topics[0]), ()) if topics else ():
+            indexed = [each for each in entry.inputs if each.is_indexed]
+            # The topic of a string, an array or a tuple is its hash.
+            words = [each._replace(type="bytes32") if _is_hashed(each.type) else each for each in indexed]
+            plain = [each for each in entry.inputs if not each.is_indexed]
+            first, second = _decode(words, b"".join(topics[1:])), _decode(plain, data)
+            if len(indexed) == len(topics) - 1 and first is not None and second is not None:
+                parts = {True: iter(first), False: iter(second)}
+                values = [next(parts[each.is_indexed]) for each in entry.inputs]
+                return f"{entry.name}({_format_arguments(entry.inputs, values)})"
+        return f"a log with the topics [{', '.join(map(format_bytes, topics))}] and the data {format_bytes(data)}"
+
+    def _describe(self, kind: str, data: bytes) -> str | None:
+        for entry in self._entries.get((kind, data[:4]), ()):
+            if (values := _decode(entry.inputs, data[4:])) is not None:
+                return f"{entry.name}({_format_arguments(entry.inputs, values)})"
+        return None
+
+
+def load_decoder(paths: Sequence[Path]) -> AbiDecoder:
+    """Return a decoder for the ABIs at these paths, or else in `DEFAULT_DIRECTORIES`, and for the included contracts.
+
+    A file holds an ABI or an artifact with one. Other files in a directory are ignored.
+
+    Raises:
+        CommandError: A given path has no ABI.
+    """
+    decoder = AbiDecoder()
+    for path in paths or filter(Path.is_dir, DEFAULT_DIRECTORIES):
+        if not sum(_add_file(decoder, file) for file in _list_files(path)) and paths:
+            remedy = "name an ABI file, an artifact, or a directory of artifacts such as forge's out"
+            raise CommandError(f"--abi: found no ABI in {path}; {remedy}", "invalid_file")
+    for name in list_contracts():
+        decoder.add(load_contract(name).abi)
+    return decoder
+
+
+def format_bytes(data: bytes) -> str:
+    """Return bytes in hex, shortened if there are many."""
+    return f"0x{data.hex()}" if len(data) <= MAX_SHOWN_BYTES else f"0x{data[:36].hex()}… ({len(data)} bytes)"
+
+
+def _list_files(path: Path) -> Iterator[Path]:
+    if not path.is_dir():
+        return iter((path,))
+    return (file for file in sorted(path.rglob("*.json")) if file.parent.name != "build-info")
+
+
+def _add_file(decoder: AbiDecoder, file: Path) -> bool:
+    try:
+        content = json.loads(read_file(file, MAX_ARTIFACT_BYTES))
+        decoder.add(content if isinstance(content, list) else content["abi"])
+    except (OSError, CommandError, *_INVALID_ARTIFACT):
+        return False
+    return True
+
+
+def _read_parameters(parameters: Iterable[Mapping[str, Any]]) -> list[_Parameter]:
+    return [
+        _Parameter(each.get("name", ""), format_tuple([each])[1:-1], bool(each.get("indexed"))) for each in parameters
+    ]
+
+
+def _is_hashed(kind: str) -> bool:
+    return kind in ("string", "bytes") or kind.endswith(("]", ")"))
+
+
+def _decode(parameters: Sequence[_Parameter], data: bytes) -> tuple[Any, ...] | None:
+    try:
+        return decode([each.type for each in parameters], data)
+    except (DecodingError, ABITypeError, ParseError, OverflowError, ValueError):
+        return None
+
+
+def _format_arguments(parameters: Sequence[_Parameter], values: Sequence[object]) -> str:
+    pairs = zip(parameters, values, strict=True)
+    return ", ".join((f"{each.name}: " if each.name else "") + _format_value(value, each.type) for each, value in pairs)
+
+
+def _format_value(value: object, kind: str) -> str:
+    if isinstance(value, tuple):
+        items = ", ".join(_format_value(each, kind.rpartition("[")[0] if kind.endswith("]") else "") for each in value)
+        return f"[{items}]" if kind.endswith("]") else f"({items})"
+    if isinstance(value, bytes):
+        return format_bytes(value)
+    if isinstance(value, str) and kind != "string" and is_ethereum_address(value):
+        return value
+    return json.dumps(value, ensure_ascii=False, default=str)

@@ -1,0 +1,176 @@
+"""The calls of all legs of a bundle as one tree, with the mailbox messages that connect them (A35)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeAlias
+
+from sequencer.api.encoding import to_hex
+from sequencer.cli.abi_decoder import AbiDecoder, format_bytes
+from sequencer.cli.bundle_trace import escape, list_ethereum_legs
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.transport import Endpoint
+from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
+
+_TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True}}
+_Frame: TypeAlias = Mapping[str, Any]
+"""A call in the format of geth's `callTracer`."""
+
+
+class TracedLeg(NamedTuple):
+    """A leg that is included in a block."""
+
+    rollup: str
+    sender: str
+    status: str
+    """`succeeded`, `failed` or `skipped`, as in `seq_getRawBundle`."""
+    calls: _Frame | None
+    problem: str = ""
+    """Why the node could not trace a leg that ran."""
+
+
+async def fetch_legs(node: Endpoint, receipt: Mapping[str, Any]) -> list[TracedLeg]:
+    """Trace the legs in a `seq_getBundleReceipt` response. There are none unless they ran on embedded EVM rollups."""
+    legs = list_ethereum_legs(receipt)
+    if not legs or receipt["status"] not in ("committed", "aborted"):
+        return []
+    report, traced = await node.call("seq_getRawBundle", [receipt["id"]]), []
+    for leg, outcome in zip(legs, report["legs"] if report else (), strict=False):
+        calls, problem = None, ""
+        if outcome["status"] != "skipped":
+            try:
+                calls = await node.call("debug_traceTransaction", [leg["leg_hash"], _TRACER], f"evm/{leg['rollup']}")
+            except ResponseError as error:
+                problem = error.message
+        traced.append(TracedLeg(leg["rollup"], leg["signer"], outcome["status"], calls, problem))
+    return traced
+
+
+def name_custom_errors(
+    receipt: Mapping[str, Any], legs: Sequence[TracedLeg], decoder: AbiDecoder
+) -> list[Mapping[str, Any]]:
+    """Return the receipt's failures, with a custom error decoded. The node knows no ABIs, so it reports hex."""
+    output = next((_read_hex(leg.calls, "output") for leg in legs if leg.calls and leg.status == "failed"), b"")
+    decoded = {"actual": f"execution reverted with {decoder.describe_error(output)}"}
+    is_custom = "execution reverted: custom error"
+    return [each | decoded if output and each["actual"].startswith(is_custom) else each for each in receipt["failures"]]
+
+
+def format_tree(legs: Sequence[TracedLeg], is_committed: bool, decoder: AbiDecoder) -> list[str]:
+    """Return the lines of the tree."""
+    builder = _TreeBuilder(decoder)
+    roots = [builder.add_leg(index, leg, is_committed) for index, leg in enumerate(legs)]
+    if all(leg.calls for leg in legs):
+        builder.mark_untaken()
+    return [escape(line) for root in roots for line in _draw(root)]
+
+
+@dataclass
+class _Node:
+    text: str
+    children: list[_Node] = field(default_factory=list)
+
+
+class _Message(NamedTuple):
+    number: int
+    origin: str
+    node: _Node
+
+
+class _TreeBuilder:
+    """Turns legs into nodes, in their order. A log appears only if its call did not revert."""
+
+    def __init__(self, decoder: AbiDecoder) -> None:
+        self._decoder = decoder
+        self._open: dict[bytes, _Message] = {}
+        """The messages that have not been taken, by key."""
+        self._sent = 0
+        self._leg = ""
+
+    def add_leg(self, index: int, leg: TracedLeg, is_committed: bool) -> _Node:
+        self._leg = f"leg {index} on {leg.rollup}"
+        endings = {
+            "succeeded": "succeeded" if is_committed else "succeeded, but was undone when the bundle aborted",
+            "failed": "made the bundle abort",
+            "skipped": "did not run, because the bundle had already aborted",
+        }
+        root = _Node(f"Leg {index} on {leg.rollup} from {leg.sender} {endings[leg.status]}.")
+        if leg.problem:
+            root.children.append(_Node(f"The node cannot trace it: {leg.problem}."))
+        # A contract can nest calls deeper than Python can recurse.
+        stack = [(root, leg.calls)] if leg.calls else []
+        while stack:
+            parent, step = stack.pop()
+            if "topics" in step:
+                parent.children.append(self._add_log(step))
+            elif "ending" in step:
+                parent.children.append(_Node(step["ending"]))
+            else:
+                parent.children.append(node := _Node(self._describe_call(step)))
+                stack += [(node, each) for each in reversed(self._list_steps(step))]
+        return root
+
+    def mark_untaken(self) -> None:
+        for message in self._open.values():
+            message.node.text += ", which no later leg takes"
+
+    def _list_steps(self, frame: _Frame) -> list[_Frame]:
+        """Return a frame's logs, calls and ending in order. A log's position is the number of calls before it."""
+        steps = [(int(log["position"], 16), log) for log in frame.get("logs", ())]
+        steps += enumerate(frame.get("calls", ()))
+        ending = self._describe_ending(frame)
+        return [step for _, step in sorted(steps, key=lambda pair: pair[0])] + ([{"ending": ending}] if ending else [])
+
+    def _describe_call(self, frame: _Frame) -> str:
+        kind, data, value = frame["type"].lower(), _read_hex(frame, "input"), int(frame.get("value", "0x0"), 16)
+        target = "Mailbox" if frame.get("to") == to_hex(MAILBOX_ADDRESS) else frame.get("to", "a contract")
+        if kind.startswith("create"):
+            text = f"{kind} {target} from {len(data)} bytes of initcode"
+        elif call := self._decoder.describe_call(data):
+            text = f"{kind} {target}.{call}"
+        else:
+            text = f"{kind} {target}" + (f" with the data {format_bytes(data)}" if data else "")
+        payment = f", paying {value} wei" if value and kind != "delegatecall" else ""
+        return f"{text}{payment} [{int(frame['gasUsed'], 16)} gas]"
+
+    def _describe_ending(self, frame: _Frame) -> str:
+        error, output = frame.get("error"), _read_hex(frame, "output")
+        if error == "execution reverted":
+            return f"reverts with {self._decoder.describe_error(output)}"
+        if error not in (None, "bundle aborted"):
+            return f"halts: {error}"
+        if not output or frame["type"].startswith("CREATE"):
+            return ""
+        return f"returns {self._decoder.describe_output(_read_hex(frame, 'input'), output)}"
+
+    def _add_log(self, log: _Frame) -> _Node:
+        topics, data = [bytes.fromhex(topic[2:]) for topic in log["topics"]], _read_hex(log, "data")
+        if _read_hex(log, "address") == MAILBOX_ADDRESS and len(topics) == 2:
+            if topics[0] == SENT_TOPIC:
+                self._sent += 1
+                node = _Node(f"sends message {self._sent}")
+                if (earlier := self._open.get(topics[1])) is None:
+                    self._open[topics[1]] = _Message(self._sent, self._leg, node)
+                else:
+                    node.text += f", which has the same sender, receiver and topic as message {earlier.number}"
+                return node
+            if topics[0] == TAKEN_TOPIC:
+                if (message := self._open.pop(topics[1], None)) is None:
+                    return _Node("takes a message from a leg that was not traced")
+                message.node.text += f", which {self._leg} takes"
+                return _Node(f"takes message {message.number} from {message.origin}")
+        return _Node(f"emits {self._decoder.describe_log(topics, data)}")
+
+
+def _read_hex(fields: _Frame, name: str) -> bytes:
+    return bytes.fromhex(fields.get(name, "0x")[2:])
+
+
+def _draw(root: _Node) -> Iterator[str]:
+    stack = [(root, "", "")]
+    while stack:
+        node, branch, indent = stack.pop()
+        yield branch + node.text
+        for index, child in enumerate(reversed(node.children)):
+            stack.append((child, indent + ("├─ " if index else "└─ "), indent + ("│  " if index else "   ")))
