@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from sequencer.execution.engine.epoch_end import read_payable_epochs
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host import effects as out
-from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.items.item import ClientItem, SignedBundle
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.replica.epoch_components import EpochComponents
 from sequencer.replica.pipeline import (
@@ -209,6 +209,8 @@ class StepLoop:
         submitted = [checked for checked in items if isinstance(checked, ClientItem)]
         touched = dict.fromkeys(key for checked in submitted for key, _ in checked.nonces)
         touched.update((key, None) for checked in submitted for key in checked.authorities)
+        if any(isinstance(checked, SignedBundle) and checked.bundle.is_control for checked in submitted):
+            touched.update(dict.fromkeys(self._services.mempool.evict_rewound()))
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
         self._services.mempool.on_executed(
             touched, own, self._epoch.engine.height, now, consumers, over_capacity, map_gas_used(done.executed)

@@ -49,6 +49,7 @@ from sequencer.execution.atomicity.state_quota import (
 )
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
+from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.messaging import deliveries, reserves
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.accusation import Accusation
@@ -60,6 +61,7 @@ from sequencer.protocol.items.attestation import (
     VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.control import read_control
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedEntry
@@ -105,6 +107,10 @@ class Coordinator:
         self._forced_admission = AdmissionChecks(self._forced_config, block, system, *tables)
         self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system, self._config.staking)})
         self.evm = EvmRunner(self._config, block, system, vms)
+        self.controller: Controller | None = None
+        """Set on a development network."""
+        if self._config.is_development:
+            self.controller = Controller(block, system, self.evm.vms, self._config.state_quotas[SYSTEM_NAMESPACE] // 2)
 
     def resume(self) -> None:
         """Recompute the verdicts of pending bundles after a restore, because snapshots do not store them."""
@@ -246,6 +252,11 @@ class Coordinator:
         if isinstance(result, Rejection):
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, result.reason.value, 0)
         outcome, fee, evaluation = result
+        if self.controller is not None and bundle.is_control and outcome is COMMIT:
+            if reason := self.controller.find_abort_reason(control := read_control(bundle)):
+                outcome = BundleOutcome(Status.ABORT, reason, pays_full_fee=True)
+            else:
+                self.controller.control = control
         self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, evaluation)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 

@@ -125,7 +125,8 @@ class OutcomeWindow:
 
     def __init__(self) -> None:
         self._heights: deque[DecidedHeight] = deque()
-        self._statuses: dict[Digest, Status] = {}
+        self._leaves: dict[Digest, OutcomeLeaf] = {}
+        self._count = 0
 
     @property
     def heights(self) -> Sequence[DecidedHeight]:
@@ -135,15 +136,18 @@ class OutcomeWindow:
     def get_status(self, bundle_id: Digest) -> Status | None:
         """Return COMMIT or ABORT if the item was decided within the window."""
         # mutant: deps_ignored
-        return self._statuses.get(bundle_id)
+        return None if (leaf := self._leaves.get(bundle_id)) is None else leaf.status
 
     def append(self, decided: DecidedHeight) -> None:
         """Add the next height and evict the expired ones."""
         self._heights.append(decided)
-        self._statuses.update({leaf.bundle_id: leaf.status for leaf in decided.outcomes})
-        while _is_full(len(self._heights) - 1, len(self._statuses) - len(self._heights[0].outcomes)):
+        self._leaves.update({leaf.bundle_id: leaf for leaf in decided.outcomes})
+        self._count += len(decided.outcomes)
+        while _is_full(len(self._heights) - 1, self._count - len(self._heights[0].outcomes)):
+            self._count -= len(self._heights[0].outcomes)
             for leaf in self._heights.popleft().outcomes:
-                del self._statuses[leaf.bundle_id]
+                if self._leaves.get(leaf.bundle_id) is leaf:  # A transaction can run again after a revert (A44).
+                    del self._leaves[leaf.bundle_id]
 
 
 def is_complete_window(heights: Sequence[DecidedHeight]) -> bool:

@@ -13,10 +13,11 @@ from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
+from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
-from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.transaction import Transaction, get_impersonated_sender
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -57,6 +58,15 @@ class EvmRunner:
         self.block = block
         self.system = system
         self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
+        self.is_suspended = False
+        """Whether the block has a test control, and so admits no Ethereum transaction (A44)."""
+
+    @property
+    def evm_block(self) -> BlockContext:
+        """The block with the time that the EVM sees, which test controls can move (A43)."""
+        if not self.config.is_development:
+            return self.block
+        return self.block._replace(time_ms=read_settings(self.system.get).clock.read(self.block.time_ms))
 
     def check(self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None) -> Rejection | None:
         """Return why the bundle is inadmissible, apart from `check_capacity`. A rejection costs nothing (A31).
@@ -80,7 +90,9 @@ class EvmRunner:
                     return Rejection(Reason.SEQUENCE_USED, path, f"nonce too low: {nonces}")
                 if transaction.nonce > account.nonce and reserved is None:
                     return Rejection(Reason.SEQUENCE_GAP, path, f"nonce too high: {nonces}")
-                if account.code_hash != EMPTY_CODE_HASH and not is_delegated(self.vms[rollup].state, account):
+                state = self.vms[rollup].state
+                is_contract = account.code_hash != EMPTY_CODE_HASH and not is_delegated(state, account)
+                if is_contract and not (self.config.is_development and get_impersonated_sender(transaction)):
                     return Rejection(Reason.BAD_SIGNATURE, path, "sender not an eoa")
                 costs[payer] = reserved.get(payer, 0) if reserved else 0
             costs[payer] += bundle.get_max_cost(transaction)
@@ -101,6 +113,8 @@ class EvmRunner:
                     f"max fee per gas less than block base fee: maxFeePerGas: {demand.max_fee}, baseFee: {base_fee}"
                 )
                 return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+        if self.is_suspended and not is_decrypted:
+            return Rejection(Reason.GAS_FULL, "item")
         read, time_ms = self.system.get_amount, self.block.time_ms
         for rollup in () if is_decrypted else bundle.rollups:  # A block has set aside the gas of a plaintext (H6).
             # mutant: evm_gas_budget_ignored
@@ -155,7 +169,7 @@ class EvmRunner:
                 return LegFailure(rollup, "INSUFFICIENT", path, "success", _describe_funds(transaction, balance, cost))
             if mailbox.open:
                 vm.inputs.messages[transaction.hash] = dict(mailbox.open)
-            environment, messages = vm.get_environment(self.block), mailbox.make_transient_storage()
+            environment, messages = vm.get_environment(self.evm_block), mailbox.make_transient_storage()
             execution = yield from vm.execute_transaction(transaction, environment, messages)
             executions.append(execution)
             if execution.error == REVERTED:
@@ -196,9 +210,9 @@ class EvmRunner:
     def _read_condition(self, vm: EvmVM, condition: EvmCondition) -> int:
         match condition.kind:
             case EvmConditionKind.MIN_BLOCK_NUMBER | EvmConditionKind.MAX_BLOCK_NUMBER:
-                return vm.get_environment(self.block).number
+                return vm.get_environment(self.evm_block).number
             case EvmConditionKind.MIN_TIMESTAMP | EvmConditionKind.MAX_TIMESTAMP:
-                return vm.get_environment(self.block).timestamp
+                return vm.get_environment(self.evm_block).timestamp
             case EvmConditionKind.STORAGE:
                 return read_storage(vm.state, condition.address, int.from_bytes(condition.slot))
             case EvmConditionKind.BALANCE:

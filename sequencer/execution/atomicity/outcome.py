@@ -49,6 +49,8 @@ class ExecutionConfig:
     """The rollups that can receive messages, and so deposits (A19, B5)."""
     first_l1_epoch: int = 0
     """The settlement contract's number for epoch 0 (U5)."""
+    is_development: bool = False
+    """Whether the EVM rollups follow the rules of a development network (A43)."""
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
 

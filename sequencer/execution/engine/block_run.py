@@ -106,6 +106,8 @@ class BlockRun:
             self._decryption = BlockDecryption(genesis, header, allocation, verifier)
             self._decrypting = self._decrypt(self._decryption, encrypted)
         coordinator.begin(self._context, self._system, vms)
+        if genesis.is_development:
+            coordinator.evm.is_suspended = any(type(each) is SignedBundle and each.bundle.is_control for _, each in items)
 
     @property
     def decryption_round(self) -> DecryptionRound | None:
@@ -223,8 +225,11 @@ class BlockRun:
         """Finish the remaining work, end the block in every VM and record the new outbox roots (A19)."""
         while not self.is_done:
             self.step(WORK_PER_FLUSH)
+        if (controller := self._coordinator.controller) is not None:
+            controller.end_block()
         for rollup, vm in self.vms.items():
-            vm.end_block(self._context)
+            if controller is None or rollup not in self._coordinator.evm.vms:
+                vm.end_block(self._context)
             self._flush(rollup)
         if self.header.view > self.header.parent_view + 1:
             record_skipped_views(self._system, self._committees.get_committee(self.header.epoch), self.header)

@@ -165,12 +165,12 @@ def _plaintexts_match_results(block: ExecutedBlock) -> bool:
 def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:
     roots = {entry.namespace: entry.receipt_root for entry in block.exec_entries}
     decided = {leaf.bundle_id for leaf in block.outcomes} if block.evm_blocks else set()
-    return all(
-        roots.get(sealed.rollup) == sealed.hash
-        and sealed.matches_header()
-        and decided.issuperset(each.item_id for each in sealed.transactions)
-        for sealed in block.evm_blocks
-    )
+    for sealed in reversed(block.evm_blocks):
+        is_decided = decided.issuperset(each.item_id for each in sealed.transactions)
+        if roots.get(sealed.rollup) != sealed.hash or not sealed.matches_header() or not is_decided:
+            return False
+        roots[sealed.rollup] = sealed.header.parent_hash
+    return True
 
 
 def _results_match_decisions(block: ExecutedBlock) -> bool:

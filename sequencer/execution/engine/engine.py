@@ -30,6 +30,7 @@ from sequencer.execution.engine.commitments import (
 )
 from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.execution.engine.epoch_end import read_bridge_state
+from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.executed_state import ExecutedState
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.execution.engine.history import StateVersion
@@ -84,6 +85,7 @@ def make_execution_config(
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
         frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
         0 if genesis.l1 is None else genesis.l1.first_epoch,
+        genesis.is_development,
     )
 
 
@@ -326,10 +328,13 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"height {run.header.height} has items that were not applied")
         run.end()
         outcomes = run.leaves.get_outcomes()
-        sealed = {rollup: vm.sealed for rollup, vm in self._coordinator.evm.vms.items() if vm.sealed is not None}
+        sealed = tuple([block for vm in self._coordinator.evm.vms.values() for block in vm.sealed])
         version = self._make_version(run, sealed)
-        for rollup in sealed:
-            self.evm_histories[rollup].append(version.states[rollup], self._coordinator.evm.vms[rollup].inputs)
+        for rollup, vm in self._coordinator.evm.vms.items():
+            if len(vm.sealed) == 1:
+                self.evm_histories[rollup].append(version.states[rollup], vm.inputs)
+            elif version.states[rollup].root != self._latest.states[rollup].root:
+                self.evm_histories[rollup] = EvmHistory(version.states[rollup])  # A test control has intervened.
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(
@@ -356,18 +361,18 @@ class ExecutionEngine(ExecutedState):
             namespaces,
             version.entries,
             decisions,
-            tuple(sealed.values()),
+            sealed,
             tuple([each.item_bytes for each in run.plaintexts]),
         )
 
-    def _make_version(self, run: BlockRun, sealed: Mapping[RollupId, EvmBlock]) -> StateVersion:
+    def _make_version(self, run: BlockRun, sealed: Sequence[EvmBlock]) -> StateVersion:
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
         coordinator, states = self._coordinator, run.states
         for rollup in coordinator.runner.frozen:
             states.pop(rollup, None)
         computed = {namespace: self._make_entry(run, namespace) for namespace in sorted(states)}
-        for rollup, block in sealed.items():
-            computed[rollup] = computed[rollup]._replace(receipt_root=block.hash)
+        for block in sealed:
+            computed[block.rollup] = computed[block.rollup]._replace(receipt_root=block.hash)
         # All nodes must compute the same exec_root, so even an executor uses its rollup's certified entry.
         committed = {**computed, **coordinator.certified_entries}
         entries = tuple([committed[namespace] for namespace in sorted(committed)])

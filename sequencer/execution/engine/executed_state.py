@@ -16,6 +16,7 @@ from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room, make_size_key
+from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
@@ -229,7 +230,11 @@ class ExecutedState:
         return self._admission_runner.check(bundle, reserved)
 
     def get_available_gas(self, budget: BudgetId) -> int:
-        """Return the rest of a gas budget after the latest block (A34)."""
+        """Return the gas that a mempool may pass on after the latest block. It is 0 while mining is off (A34, A44)."""
+        if self._config.is_development:
+            settings = read_settings(self.get_system_value)
+            if not settings.is_automatic and settings.release_height != self.height:
+                return 0
         return gas_budget.get_available_gas(self._get_system_amount, budget, self.time_ms, self._config.parameters)
 
     def get_base_fee(self, budget: BudgetId) -> int:

@@ -71,15 +71,19 @@ def _wrap_errors(action: str) -> Iterator[None]:
 class ArchivedState(StateTree):
     """A namespace's state after an archived height. It reads keys from disk, and has neither a root nor proofs."""
 
-    __slots__ = ("_archive", "_first", "_namespace", "height", "resolved_height")
+    __slots__ = ("_archive", "_first", "_namespace", "height", "overlay", "resolved_height")
 
     def __init__(self, archive: Archive, namespace: RollupId, heights: range, resolved_height: Height) -> None:
         """`heights` runs from the start of a period to the state's own height."""
         self._archive, self._namespace, self._first, self.height = archive, namespace, heights[0], heights[-1]
         self.resolved_height = resolved_height
         """The greatest height up to which all items of the namespace were decided at that point (A11)."""
+        self.overlay: dict[str, bytes] = {}
+        """Values that `get` returns instead of the archived ones."""
 
     def get(self, key: str) -> StateValue | None:
+        if key in self.overlay:
+            return self.overlay[key]
         rows = self._archive.query(_READ_ENTRY, self._namespace, key, self._first, self.height)
         with _wrap_errors("read"):
             value: StateValue | None = _decode(rows[0][0]) if rows and rows[0][0] else None
@@ -180,8 +184,20 @@ class Archive:
         self._insert("unresolved", ((height, each.namespace, each.resolved_height) for each in unresolved))
         for rollup, inputs in states.evm_inputs.items():
             if previous is None or previous.states[rollup].root != states.states[rollup].root:
-                encoded = None if previous is None or inputs is None else inputs.to_bytes()
-                self._insert("evm_blocks", [(rollup, read_head(states.states[rollup]).number, height, encoded)])
+                parent = None if previous is None else read_head(previous.states[rollup]).number
+                self._write_evm_blocks(rollup, height, parent, read_head(states.states[rollup]).number, inputs)
+
+    def _write_evm_blocks(
+        self, rollup: RollupId, height: Height, parent: int | None, head: int, inputs: BlockInputs | None
+    ) -> None:
+        """Record that a rollup's head has moved from `parent`. A test control can also keep or lower it (A44)."""
+        self._db.execute("DELETE FROM evm_blocks WHERE rollup = ? AND number > ?", (rollup, head))
+        self._db.execute("UPDATE evm_blocks SET height = ? WHERE rollup = ? AND number = ?", (height, rollup, head))
+        if parent is None or head <= parent:
+            self._insert("evm_blocks", [(rollup, head, height, None)])
+        else:
+            encoded = (inputs or BlockInputs()).to_bytes()
+            self._insert("evm_blocks", ((rollup, number, height, encoded) for number in range(parent + 1, head + 1)))
 
     def _insert(self, table: str, rows: Iterable[tuple[object, ...]]) -> None:
         remaining = iter(rows)
@@ -204,7 +220,7 @@ class Archive:
         return ArchivedState(self, namespace, range(periods[0][0], height + 1), rows[0][0] if rows else height)
 
     def get_evm_state(self, rollup: RollupId, number: int) -> ArchivedState | None:
-        """Return an EVM rollup's state after one of its blocks, or None if that is not archived."""
+        """Return an EVM rollup's state after the height that sealed a block, or None if that is not archived."""
         row = self._find_evm_block(rollup, number)
         return None if row is None else self.get_state(rollup, row[0])
 

@@ -46,6 +46,8 @@ from sequencer.protocol.results.executed import ExecutedBlock
 
 MAX_SQLITE_INTEGER = 2**63 - 1
 MAX_VERIFIED_EXECUTIONS = 1_024
+MAX_COPIES_SEARCHED = 16
+"""On a development network, one transaction can run on several rollups, and again after a revert."""
 MAX_EVM_BLOCKS_SCANNED = 1_024
 MAX_EVM_BLOCKS_SKIPPED = 32_768
 MAX_EVM_BLOCKS_READ = 16
@@ -190,7 +192,7 @@ class BlockReader:
 
         The hash of an included Ethereum transaction gives the result of its bundle.
         """
-        rows = self._query(FIND_TRANSACTION, item_id)
+        rows = self._query(FIND_TRANSACTION, item_id, 1)
         if not rows:
             return None
         height, stage = rows[0]
@@ -217,9 +219,12 @@ class BlockReader:
 
     def find_evm_block(self, rollup: RollupId, digest: Digest) -> EvmBlock | None:
         """Return the rollup's block that has this hash or contains a transaction with this hash."""
-        rows = self._query(FIND_TRANSACTION, digest)
-        block = self._get_evm_block(rollup, rows[0][0]) if rows else None
-        return block if block and (block.hash == digest or block.find_transaction(digest) is not None) else None
+        for height, _ in self._query(FIND_TRANSACTION, digest, MAX_COPIES_SEARCHED):
+            for block in self.list_sealed_blocks(rollup, height):
+                is_match = block.hash == digest or block.find_transaction(digest) is not None
+                if is_match and self._query(evm_index.FIND_EVM_HEIGHT, rollup, block.header.number) == [(height,)]:
+                    return block
+        return None
 
     def get_evm_blocks(
         self, rollup: RollupId, numbers: range, is_wanted: Callable[[int], bool]
@@ -235,11 +240,11 @@ class BlockReader:
             if len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
                 return blocks, number
             if is_wanted(int.from_bytes(bloom)):
-                block = self._get_evm_block(rollup, height)
-                if block is None or block.header.number != number:
+                sealed = self.list_sealed_blocks(rollup, height)
+                if not sealed or not 0 <= (index := number - sealed[0].header.number) < len(sealed):
                     return blocks, number
-                blocks.append(block)
-                gas += block.header.gas_used
+                blocks.append(sealed[index])
+                gas += sealed[index].header.gas_used
         return blocks, end
 
     def _list_evm_blocks(self, rollup: RollupId, numbers: range, needs_logs: bool) -> tuple[list[tuple[Any, ...]], int]:
@@ -259,10 +264,11 @@ class BlockReader:
         """Return how many of these blocks are stored and have logs, up to `limit`."""
         return int(self._query(evm_index.COUNT_EVM_BLOCKS_WITH_LOGS, rollup, numbers.start, numbers.stop, limit)[0][0])
 
-    def _get_evm_block(self, rollup: RollupId, height: Height) -> EvmBlock | None:
+    def list_sealed_blocks(self, rollup: RollupId, height: Height) -> list[EvmBlock]:
+        """Return the blocks that a rollup sealed at one height, if that height is stored."""
         execution = self._view_execution(height)
         sealed = [] if execution is None else execution.decode_evm_blocks()
-        return next((block for block in sealed if block.rollup == rollup), None)
+        return [block for block in sealed if block.rollup == rollup]
 
     def get_admitted_items(self, header: BlockHeader) -> frozenset[int]:
         """Return the indices of the items that this block's stored execution admitted, or none if it is missing."""

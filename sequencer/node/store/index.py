@@ -25,7 +25,7 @@ from sequencer.protocol.errors import StoreError
 from sequencer.protocol.primitives import Cut, Digest, Epoch, Height, Position, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 
-SCHEMA_VERSION = 8
+SCHEMA_VERSION = 9
 MAX_STARTUP_CHECK_BYTES = 32 << 20
 """A larger index is checked in the background, because reading all its rows would delay the node's start."""
 MAX_PRUNED_HEIGHTS = 2_048

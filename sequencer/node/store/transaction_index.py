@@ -47,8 +47,9 @@ CREATE TABLE transactions (
 
 FIND_TRANSACTION = f"""
 SELECT height, stage FROM runs CROSS JOIN transactions ON run = number AND prefix = substr(?, 1, {_PREFIX_BYTES})
-ORDER BY stage DESC, height LIMIT 1
+ORDER BY stage DESC, CASE stage WHEN {Stage.DECIDED.value} THEN -height ELSE height END LIMIT ?
 """
+"""Only a development network decides a transaction more than once, and then the latest decision comes first (A43)."""
 
 _INSERT = f"""
 WITH RECURSIVE ids (start) AS (VALUES (1) UNION ALL SELECT start + 32 FROM ids LIMIT :count)

@@ -363,6 +363,12 @@ class Mempool:
         self._enforce_gapped_quota()
         self._gossip_if_left_out(bool(own_delivered), now)
 
+    def evict_rewound(self) -> list[ChannelKey]:
+        """Evict the transactions of senders whose nonces a test control has lowered, and return the other channels."""
+        rewound = [each for key, each in self._channels.items() if self._accounts.get_sequence(*key) < each.next_sequence]
+        self._evict({each.id: each for queue in rewound for slot in queue.slots.values() for each in slot}.values())
+        return list(self._channels)
+
     def pause_evm(self, is_paused: bool) -> None:
         """Hold back Ethereum transactions outside the backlog, or release them after the next block (B4)."""
         self._pacer.is_paused = is_paused

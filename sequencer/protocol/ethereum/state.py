@@ -68,6 +68,11 @@ def make_block_hash_key(number: int) -> str:
     return f"h/{number % BLOCK_HASHES}"
 
 
+def is_head_key(key: str) -> bool:
+    """Return whether a key records a sealed block. Such keys do not count towards the rollup's size."""
+    return key == HEAD_KEY or key.startswith("h/")
+
+
 def list_code_entries(code_hash: bytes, code: bytes) -> Iterator[tuple[str, bytes]]:
     """Yield the keys and values that store a contract's code."""
     for index, start in enumerate(range(0, len(code), CODE_CHUNK_BYTES)):

@@ -166,6 +166,19 @@ def encode_unsigned(transaction: Transaction) -> bytes:
     return _wrap(transaction.type, [*_list_fields(transaction), 0, 0, 0])
 
 
+def impersonate(transaction: Transaction) -> Transaction:
+    """Return the transaction with its sender in place of a signature, which a development network accepts (A43)."""
+    v, r = _get_v_base(transaction), int.from_bytes(transaction.sender)
+    raw = _wrap(transaction.type, [*_list_fields(transaction), v, r, 0])
+    return structs.replace(transaction, v=v, r=r, s=0, raw=raw, hash=keccak(raw))
+
+
+def get_impersonated_sender(transaction: Transaction) -> bytes | None:
+    """Return the sender that `impersonate` has written into a transaction. A valid signature never has s = 0."""
+    is_impersonated = transaction.s == 0 and transaction.v == _get_v_base(transaction)
+    return transaction.r.to_bytes(ADDRESS_BYTES) if is_impersonated and transaction.r < 256**ADDRESS_BYTES else None
+
+
 def get_address(private_key: bytes) -> bytes:
     """Return the 20-byte address of a secp256k1 key."""
     return to_address(PrivateKey(private_key).public_key)

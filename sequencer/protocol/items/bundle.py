@@ -63,6 +63,9 @@ ACCUSE = "accuse"
 SET_EXIT = "set_exit"
 """The system operation set_exit(payee), which registers the L1 address that may claim the account's ether (S7)."""
 
+CONTROL = "control"
+"""The system operation control(), which marks a test control (A44)."""
+
 DECRYPT = "decrypt"
 """The system operation decrypt(gas), which marks an encrypted bundle (H4)."""
 CIPHERTEXT_BYTES_PER_WORK = 128
@@ -304,6 +307,12 @@ class Bundle(WireStruct, frozen=True, dict=True):
         """Whether this is a system item that carries another item in encrypted form (H4)."""
         leg = self.legs[0]
         return leg.rollup == SYSTEM_NAMESPACE and bool(leg.operations) and leg.operations[0].name == DECRYPT
+
+    @property
+    def is_control(self) -> bool:
+        """Whether this is a system item that carries a test control (A44)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and bool(leg.operations) and leg.operations[0].name == CONTROL
 
     @property
     def value(self) -> int:

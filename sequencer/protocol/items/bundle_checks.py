@@ -20,6 +20,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
+from sequencer.protocol.items.control import check_control
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.wrapper import unwrap_transactions
@@ -49,6 +50,8 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         return rejection
     if bundle.is_encrypted:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
+    if bundle.is_control:
+        return _check_system_item(bundle) or check_control(bundle, rules)
     if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
         transactions = unwrap_transactions(bundle, rules)
         return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)

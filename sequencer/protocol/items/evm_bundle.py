@@ -22,6 +22,7 @@ from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     InvalidTransactionError,
     Transaction,
+    get_impersonated_sender,
     parse_transaction,
     recover_authorities,
     recover_sender,
@@ -69,6 +70,11 @@ class EvmCondition(WireStruct, frozen=True):
     value: Annotated[bytes, Meta(min_length=32, max_length=32)]
     address: Annotated[bytes, Meta(min_length=ADDRESS_BYTES, max_length=ADDRESS_BYTES)] = bytes(ADDRESS_BYTES)
     slot: Annotated[bytes, Meta(min_length=32, max_length=32)] = bytes(32)
+
+
+def make_chain_condition(chain_id: int) -> EvmCondition:
+    """Return a condition that always holds. It names the rollup of a transaction that has no chain id (A43)."""
+    return EvmCondition(chain_id, EvmConditionKind.MIN_BLOCK_NUMBER, bytes(32))
 
 
 def hash_conditions(conditions: Sequence[EvmCondition]) -> bytes:
@@ -167,6 +173,8 @@ class EvmBundle:
     @cached_property
     def id(self) -> Digest:
         hashes = [transaction.hash for transaction in self.transactions]
+        if self.is_plain and self.transactions[0].chain_id is None and self.terms.conditions:
+            return keccak(hashes[0] + self.terms.conditions[0].chain_id.to_bytes(8))  # It can run on several rollups.
         return hashes[0] if self.is_plain else compute_evm_bundle_id(hashes)
 
     @cached_property
@@ -234,7 +242,9 @@ def check_evm_item(item: bytes, rules: ItemRules, plaintext_marker: Digest | Non
     wire, transactions = decode(item, EvmItem, "item"), []
     for index, raw in enumerate(wire.transactions):
         try:
-            transactions.append(recover_sender(parse_transaction(raw)))
+            parsed = parse_transaction(raw)
+            sender = get_impersonated_sender(parsed) if rules.allows_state_edits else None
+            transactions.append(recover_sender(parsed, sender))
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
     bundle = make_evm_bundle(transactions, wire.body, rules, item)
@@ -264,10 +274,13 @@ def make_evm_bundle(
     gas = 0
     for index, transaction in enumerate(transactions):
         path, gas = f"item.transactions[{index}]", gas + transaction.gas
-        if transaction.chain_id is None:
+        chain_id = transaction.chain_id
+        if chain_id is None and rules.is_development and terms.conditions and not terms.valid_until:
+            chain_id = terms.conditions[0].chain_id
+        if chain_id is None:
             return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
-        if transaction.chain_id not in rules.evm_rollups:
-            return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(transaction.chain_id, rules.evm_rollups))
+        if chain_id not in rules.evm_rollups:
+            return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(chain_id, rules.evm_rollups))
         if gas > (cap := rules.max_item_gas):
             detail = f"transaction gas limit too high (cap: {cap}, tx: {gas}); the cap covers a whole bundle"
             return Rejection(Reason.OVERSIZE, path, detail)
@@ -277,7 +290,7 @@ def make_evm_bundle(
         if transaction.authorizations and terms.valid_until:
             detail = "transaction type not supported in a bundle; send the EIP-7702 transaction alone first"
             return Rejection(Reason.BAD_BINDING, path, detail)
-        rollups.append(rules.evm_rollups[transaction.chain_id])
+        rollups.append(rules.evm_rollups[chain_id])
     for index, condition in enumerate(terms.conditions):
         if condition.chain_id not in rules.evm_rollups:
             detail = _describe_chain_ids(condition.chain_id, rules.evm_rollups)

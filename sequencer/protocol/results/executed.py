@@ -82,7 +82,7 @@ class ExecutedBlock:
     decisions: tuple[Decision, ...] = ()
     """The details of `outcomes`, in the order in which they were decided."""
     evm_blocks: tuple[EvmBlock, ...] = ()
-    """The blocks that embedded EVM rollups sealed, sorted by rollup. Each hash is its rollup's receipt root (A33)."""
+    """The blocks that embedded EVM rollups sealed, in order. A rollup's last hash is its receipt root (A33)."""
     plaintexts: tuple[bytes, ...] = ()
     """The decrypted items. They precede the items of the block's batches in `results` (H8)."""
 

@@ -27,6 +27,7 @@ from sequencer.protocol.chain.genesis import (
 )
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.control import CONTROLLER
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address
 from sequencer.testing.devnet.genesis.accounts import (
@@ -148,6 +149,7 @@ def make_genesis(
     validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
     gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in clients]
+    controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
@@ -168,7 +170,7 @@ def make_genesis(
         scheme=SCHEME,
         validators=tuple(each.to_genesis() for each in validators),
         rollups=_make_rollups(config, root, parameters, accounts, funded, members),
-        fee_balances=make_fee_balances(accounts, [*funded, *gateways], [each.account for each in validators]),
+        fee_balances=make_fee_balances(accounts, [*funded, *gateways, *controllers], [each.account for each in validators]),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
         is_development=config.is_development,

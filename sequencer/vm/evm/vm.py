@@ -68,8 +68,8 @@ class EvmVM(JournalVM):
         self.rollup = rollup
         self.state: layout.State = self._journal
         """The current state, including buffered writes."""
-        self.sealed: EvmBlock | None = None
-        """The block that `end_block` sealed, if any."""
+        self.sealed: list[EvmBlock] = []
+        """The blocks that this VM has sealed. Only a test control seals more than one."""
         self.inputs = BlockInputs()
         """What a replay of the open block will need."""
         self._parameters = parameters
@@ -80,11 +80,12 @@ class EvmVM(JournalVM):
 
     @cached_property
     def _open_block(self) -> Environment:
-        """What the parent determines about the next block. A VM seals at most one."""
+        """What the parent determines about the next block."""
         parent = layout.read_head(self.state)
         base_fee = compute_next_base_fee(parent, self._parameters)
         randomness = keccak(layout.read_bytes(self.state, layout.make_block_hash_key(parent.number)))
-        return Environment(self.rollup.chain_id, parent.number + 1, 0, parent.gas_limit, base_fee, COINBASE, randomness)
+        fields = parent.number + 1, parent.timestamp, parent.gas_limit, base_fee, COINBASE, randomness
+        return Environment(self.rollup.chain_id, *fields)
 
     @property
     def base_fee(self) -> int:
@@ -93,7 +94,7 @@ class EvmVM(JournalVM):
 
     def get_environment(self, block: BlockContext) -> Environment:
         """Return the environment of the rollup's next block if the sequencer's `block` seals it."""
-        return self._open_block._replace(timestamp=block.time_ms // 1_000)
+        return self._open_block._replace(timestamp=max(block.time_ms // 1_000, self._open_block.timestamp))
 
     def execute_transaction(
         self,
@@ -140,11 +141,19 @@ class EvmVM(JournalVM):
         self._transactions.append(included)
         self._receipts.append(encode_receipt(included.raw, included.is_success, self._gas_used, bloom, logs))
 
+    @property
+    def has_content(self) -> bool:
+        """Whether the open block has a transaction or a deposit."""
+        return bool(self._transactions or self.inputs.deposits)
+
     def end_block(self, block: BlockContext) -> None:
         """Seal a block if the rollup has new transactions or deposits, or has been idle for `EMPTY_BLOCK_SECONDS`."""
-        parent, timestamp = layout.read_head(self.state), block.time_ms // 1_000
-        if not (self._transactions or self.inputs.deposits) and timestamp < parent.timestamp + EMPTY_BLOCK_SECONDS:
-            return
+        if self.has_content or block.time_ms // 1_000 >= layout.read_head(self.state).timestamp + EMPTY_BLOCK_SECONDS:
+            self.seal(block)
+
+    def seal(self, block: BlockContext) -> None:
+        """Seal the open block at the time of `block`, and open the next one."""
+        parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
         self._journal.flush()
         header = Header(
             parent_hash=parent.hash,
@@ -161,4 +170,6 @@ class EvmVM(JournalVM):
             base_fee_per_gas=self.base_fee,
         )
         self.apply_writes(dict(layout.list_head_entries(header)))
-        self.sealed = EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions))
+        self.sealed.append(EvmBlock(self.rollup.id, header.to_bytes(), tuple(self._transactions)))
+        self._transactions, self._receipts, self._bloom, self._gas_used = [], [], 0, 0
+        del self._open_block

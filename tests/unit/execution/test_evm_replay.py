@@ -78,7 +78,7 @@ def replay(chain: ClaimsHarness, **changes: dict[object, object]) -> tuple[EvmBl
         has_run.append(run_to_end(run.run_next()) is not None)
         run_to_end(vm.include(included))
     vm.end_block(BlockContext(0, 1_000 * block.header.timestamp))
-    return block, vm.sealed, has_run
+    return block, vm.sealed[0], has_run
 
 
 def test_replay_reproduces_a_block_with_deposits_messages_and_aborts(chain: ClaimsHarness) -> None:
