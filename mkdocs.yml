@@ -66,6 +66,7 @@ nav:
           - guides/bundles.md
           - guides/evm.md
           - guides/migration.md
+          - guides/test-controls.md
           - guides/encrypted-bundles.md
           - guides/margin.md
           - guides/markets.md

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 import trio
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.node.executor.adapter.process import find_anvil
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.transaction import get_address
@@ -25,7 +26,6 @@ from sequencer.sdk.bridge import Bridge, L1Client, L1Error
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.api import Devnet
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 
 ONE_ETHER = 10**9
 """In gwei, the unit of the bridge."""

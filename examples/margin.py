@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from examples.margin_market import MarginClient, Market, Position
 from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 
 BORROWER_KEY, LENDER_KEY, ORACLE_KEY = derive_key(5), derive_key(6), derive_key(7)
 BORROWER, LENDER = get_address(BORROWER_KEY), get_address(LENDER_KEY)

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from scripts.benchmarks.coordinator_throughput import GENESIS
 from scripts.benchmarks.harness import VERIFY, make_child
 from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
+from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
@@ -28,7 +29,7 @@ from sequencer.protocol.ethereum.transaction import Transaction, sign_transactio
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key, make_evm_state
+from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 
 CHAIN_ID = 901
 TRANSFER_GAS = 21_000

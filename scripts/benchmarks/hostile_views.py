@@ -18,6 +18,7 @@ import trio
 
 from scripts.benchmarks.hostile_programs import PROGRAMS
 from sequencer.api import methods
+from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
 from sequencer.cli.output import print_result
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
@@ -28,7 +29,6 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.testing.devnet.api import Devnet
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 
 SLOWEST = ("p256_verify", "bls_g1_msm", "large_hashes", "ecmul", "ecpairing", "colliding_transient_slots", "logs")
 """The worst programs among those that run without a helper contract."""

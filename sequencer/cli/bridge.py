@@ -411,7 +411,7 @@ async def _follow_entry(bridge: Bridge, record: InboxRecord, seconds: float) -> 
 
 
 def _choose_key(bridge: Bridge, text: str | None) -> bytes:
-    from sequencer.testing.devnet.genesis.evm_genesis import derive_key
+    from sequencer.api.mnemonic import derive_key
 
     if text is None and bridge.contract.config.chain_id != DEVELOPMENT_CHAIN_ID:
         raise CommandError("pass --private-key, or set ETH_PRIVATE_KEY, for an account with ether on the L1")

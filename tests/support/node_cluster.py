@@ -70,18 +70,20 @@ class NodeCluster:
         epoch_ms: int | None = None,
         parameters: Mapping[str, Any] | None = None,
         retain_empty_heights: int = 0,
+        is_development: bool = False,
     ) -> None:
         """Create the homes. `behaviours` maps the names of Byzantine executors to their behaviour.
 
         Empty blocks count towards `retain_heights` by default, so that an idle cluster prunes.
         """
-        network = generate_network(DevnetConfig(len(names), rollups, 7))
+        network = generate_network(DevnetConfig(len(names), rollups, 7, is_development=is_development))
         changed = replace(network.genesis.parameters, idle_ms=60, pace_ms=10, **parameters or {})
         changed = replace(changed, epoch_ms=epoch_ms or changed.epoch_ms)
         network = replace(network, genesis=replace(network.genesis, parameters=changed))
         self.executor_names = tuple(executor.config.name for executor in network.executors)
         faults = behaviours or {}
         storage = {"storage.retain_heights": retain_heights, "storage.retain_empty_heights": retain_empty_heights}
+        storage["storage.archive"] = is_development
         configs = [
             override(config, {**storage, "executor.behaviour": faults.get(config.name)})
             for config in make_configs(network)

@@ -21,6 +21,7 @@ from sequencer.execution.atomicity import certificates, inbox, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
+from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.atomicity.dry_run import DryRunResult, dry_run_bundle
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.key_fee import compute_deposit, compute_key_fee
@@ -49,7 +50,6 @@ from sequencer.execution.atomicity.state_quota import (
 )
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
-from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.messaging import deliveries, reserves
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.accusation import Accusation

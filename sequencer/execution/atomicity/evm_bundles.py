@@ -10,10 +10,10 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from sequencer.execution.atomicity import gas_budget
+from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
-from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage

@@ -107,7 +107,9 @@ class BlockRun:
             self._decrypting = self._decrypt(self._decryption, encrypted)
         coordinator.begin(self._context, self._system, vms)
         if genesis.is_development:
-            coordinator.evm.is_suspended = any(type(each) is SignedBundle and each.bundle.is_control for _, each in items)
+            coordinator.evm.is_suspended = any(
+                type(each) is SignedBundle and each.bundle.is_control for _, each in items
+            )
 
     @property
     def decryption_round(self) -> DecryptionRound | None:
@@ -231,6 +233,8 @@ class BlockRun:
             if controller is None or rollup not in self._coordinator.evm.vms:
                 vm.end_block(self._context)
             self._flush(rollup)
+        if controller is not None:
+            controller.record_changes()
         if self.header.view > self.header.parent_view + 1:
             record_skipped_views(self._system, self._committees.get_committee(self.header.epoch), self.header)
         self._outboxes.close_height(self.header.height, self._system)

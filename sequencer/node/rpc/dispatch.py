@@ -20,6 +20,7 @@ from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, Unavailable
 from sequencer.protocol.errors import DecodeError, InvariantViolation, LocalError
 
 _LOG = logging.getLogger(__name__)
+_CONTROL_PREFIXES = ("anvil_", "evm_", "hardhat_")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +77,12 @@ class RpcDispatcher:
         message = f"unknown method {method[:64]!r}"
         if method == DISCOVER.name:
             return f"{message}; it is served at /, and ethereum/execution-apis describes the Ethereum methods"
-        if method.startswith(("eth_sendTransaction", "eth_sign")):
-            return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
-        if method.startswith(("eth_", "net_", "web3_")) and "eth_chainId" not in self._handlers:
+        if not self._backend.genesis.is_development:
+            if method.startswith(("eth_sendTransaction", "eth_sign")):
+                return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
+            if method.startswith(_CONTROL_PREFIXES):
+                return f"{message}; only a development network, such as that of `sequencer devnet`, has test controls"
+        if method.startswith(("eth_", "net_", "web3_", *_CONTROL_PREFIXES)) and "eth_chainId" not in self._handlers:
             return f"{message}; Ethereum methods are served at {EVM_PATH_PREFIX}<rollup name>"
         return message
 

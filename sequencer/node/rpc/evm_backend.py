@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from functools import partial
 
 import trio
 
+from sequencer.execution.atomicity.development.settings import read_settings
+from sequencer.execution.atomicity.development.undo_log import make_reverted_key
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
@@ -17,12 +19,16 @@ from sequencer.node.store.block_reader import BlockReader
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
-from sequencer.protocol.ethereum.state import HEAD_KEY
+from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import make_evm_account
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.items.item import ClientItem
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica
+
+MAX_MINING_WAIT_SECONDS = 10
+"""A transaction takes longer only if its fee is too low or the network has stopped."""
 
 
 class NodeEvmBackend:
@@ -44,13 +50,20 @@ class NodeEvmBackend:
         self._limiter = trio.CapacityLimiter(READ_THREADS)
 
     def get_head(self, rollup: RollupId) -> Header:
-        engine = self._replica.engine
-        try:
-            encoded = engine.read_state(min(self._publisher.height, engine.height), rollup, HEAD_KEY).value
-        except LocalError:
-            raise UnavailableError("the node's disk is far behind its execution; retry later") from None
+        encoded = self._read_durable(rollup, HEAD_KEY)
         assert isinstance(encoded, bytes)
         return Header.from_bytes(encoded)
+
+    def get_last_revert(self, rollup: RollupId) -> tuple[int, int]:
+        read = partial(self._read_durable, SYSTEM_NAMESPACE)
+        return read_settings(read).revert_count, int(read(make_reverted_key(rollup)) or 0)
+
+    def _read_durable(self, namespace: RollupId, key: str) -> StateValue | None:
+        engine = self._replica.engine
+        try:
+            return engine.read_state(min(self._publisher.height, engine.height), namespace, key).value
+        except LocalError:
+            raise UnavailableError("the node's disk is far behind its execution; retry later") from None
 
     def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
         return self._replica.engine.evm_histories[rollup].get_header(number)
@@ -59,7 +72,21 @@ class NodeEvmBackend:
         state = self._replica.engine.evm_histories[rollup].get(number)
         if state is not None or self._archive is None:
             return state
-        return await run_metered_thread(partial(self._archive.get_evm_state, rollup, number), self._limiter)
+        return await run_metered_thread(
+            partial(self._read_archived_state, self._archive, rollup, number), self._limiter
+        )
+
+    def _read_archived_state(self, archive: Archive, rollup: RollupId, number: int) -> StateTree | None:
+        state = archive.get_evm_state(rollup, number)
+        if state is None or read_head(state).number == number:
+            return state
+        # One control has mined several empty blocks, which differ from the state before it only in their headers.
+        headers = [block.header for block in self._reader.list_sealed_blocks(rollup, state.height)]
+        if not headers or (state := archive.get_state(rollup, state.height - 1)) is None:
+            return None
+        for header in headers[: number + 1 - headers[0].number]:
+            state.overlay.update(list_head_entries(header))
+        return state
 
     async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         inputs = self._replica.engine.evm_histories[rollup].get_inputs(number)
@@ -83,6 +110,34 @@ class NodeEvmBackend:
         height = self._replica.engine.height
         while self._publisher.height < height:
             await self._publisher.wait_for_update(self._publisher.update_count)
+
+    async def wait_until_executed(self, item_ids: Set[Digest]) -> None:
+        while item_ids := set(filter(self._replica.is_pending, item_ids)):
+            await self._publisher.wait_for_update(self._publisher.update_count)
+        await self.wait_until_stored()
+
+    def list_executable(self) -> Set[Digest]:
+        return {each.id for each in self._replica.evm_index.bundles.values() if self._is_executable(each)}
+
+    def _is_executable(self, item: ClientItem) -> bool:
+        return all(nonce < self._replica.get_pending_sequence(*key) for key, nonce in item.nonces)
+
+    def _is_automining(self) -> bool:
+        return read_settings(self._replica.engine.get_system_value).is_automatic
+
+    async def wait_until_mined(self, item_ids: Set[Digest] | None = None) -> None:
+        if item_ids is None:
+            item_ids = self.list_executable() if self._is_automining() else set()
+        with trio.move_on_after(MAX_MINING_WAIT_SECONDS):
+            await self.wait_until_executed(item_ids)
+
+    async def wait_for_automine(self, item_id: Digest) -> None:
+        item = self._replica.get_held(item_id)
+        if self._is_automining() and (item is None or self._is_executable(item)):
+            await self.wait_until_mined({item_id})
+
+    def get_pending_sequence(self, payer: Address) -> int:
+        return self._replica.get_pending_sequence(payer, 0)
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         return self._replica.get_pending_sequence(make_evm_account(rollup, address), 0)

@@ -365,7 +365,9 @@ class Mempool:
 
     def evict_rewound(self) -> list[ChannelKey]:
         """Evict the transactions of senders whose nonces a test control has lowered, and return the other channels."""
-        rewound = [each for key, each in self._channels.items() if self._accounts.get_sequence(*key) < each.next_sequence]
+        rewound = [
+            each for key, each in self._channels.items() if self._accounts.get_sequence(*key) < each.next_sequence
+        ]
         self._evict({each.id: each for queue in rewound for slot in queue.slots.values() for each in slot}.values())
         return list(self._channels)
 

@@ -21,6 +21,7 @@ from typing import Any
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
@@ -37,7 +38,6 @@ from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder,
 from sequencer.sdk.evm import SignedItem
 from sequencer.testing.chaos.anvil_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.invariants import Decision, Marker
 from sequencer.testing.load.payments import EVM_GAS, NO_EXPIRY, SENDERS, sign_payments
 from sequencer.testing.rpc import CallError, call

@@ -13,6 +13,7 @@ from msgspec import structs
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.l1_urls import resolve_urls
+from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import LocalError, SequencerError
@@ -27,7 +28,7 @@ from sequencer.sdk.client import Client
 from sequencer.testing.devnet.anvil import run_l1_anvil
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.accounts import USER_ACCOUNTS
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE, ACCOUNT_COUNT, derive_key
+from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_BALANCE
 from sequencer.testing.devnet.network import NetworkSpec
 from sequencer.testing.devnet.ports import HOST
 from sequencer.vm.builtin.assets import verify_genesis_assets

@@ -170,7 +170,9 @@ def make_genesis(
         scheme=SCHEME,
         validators=tuple(each.to_genesis() for each in validators),
         rollups=_make_rollups(config, root, parameters, accounts, funded, members),
-        fee_balances=make_fee_balances(accounts, [*funded, *gateways, *controllers], [each.account for each in validators]),
+        fee_balances=make_fee_balances(
+            accounts, [*funded, *gateways, *controllers], [each.account for each in validators]
+        ),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
         is_development=config.is_development,

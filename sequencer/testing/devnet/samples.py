@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
@@ -11,7 +12,7 @@ from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX, derive_key
+from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX
 from sequencer.vm.discovery import find_standard_operations
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 

@@ -18,6 +18,7 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key
@@ -31,7 +32,6 @@ from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.testing.devnet.genesis.accounts import HOT_ACCOUNT, LOAD_ASSET
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.invariants import is_partial
 from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
 from sequencer.testing.load.payments import SENDERS, sign_payments

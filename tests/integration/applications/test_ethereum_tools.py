@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
 

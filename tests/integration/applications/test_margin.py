@@ -6,10 +6,10 @@ import pytest
 
 from examples.margin import BORROWER_KEY, LENDER_KEY, ORACLE_KEY, UNIT
 from sequencer.api.contracts import load_contract
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import EvmClient
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess
 from tests.support.repository import load_snippets
 

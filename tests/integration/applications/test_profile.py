@@ -10,8 +10,8 @@ from pathlib import Path
 import httpx
 import pytest
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.testing.devnet.api import Devnet, wait_until
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 from tests.support.tools import needs_node
 

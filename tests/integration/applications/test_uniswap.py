@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem, verify_proof
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess
 from tests.support.tools import NODE_MODULES, needs_node
 

@@ -15,13 +15,13 @@ import pytest
 import trio
 
 from sequencer.api.contracts import load_contract
+from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from sequencer.testing.devnet import Devnet
-from sequencer.testing.devnet.genesis.evm_genesis import ACCOUNT_COUNT, derive_key
 
 ROLLUPS = ("evm-a", "evm-b")
 KEYS = [derive_key(index) for index in range(ACCOUNT_COUNT)]

@@ -20,6 +20,7 @@ from msgspec import structs
 
 from sequencer.api import execution as api
 from sequencer.api.errors import ErrorCode
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.node.executor import gateway
 from sequencer.node.executor.adapter.anvil import AnvilAdapter
@@ -28,7 +29,6 @@ from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.sdk.errors import NotFinalError, ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.sdk.transport import Endpoint, Params
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.core.evm import EvmHarness, sign
 from tests.support.devnet import start_devnet
 from tests.support.node_cluster import NodeCluster

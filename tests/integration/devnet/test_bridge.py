@@ -12,13 +12,13 @@ import pytest
 import trio
 
 from examples.bridge import ONE_ETHER, WAIT_SECONDS, Story, connect, make_devnet
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.sdk.bridge.client import Bridge
 from sequencer.sdk.bridge.transactions import broadcast, wait_for_receipt
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.evm import EvmClient
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.cli import JsonCli
 from tests.support.repository import ROOT
 from tests.support.tools import TOOL_PATH, needs_foundry

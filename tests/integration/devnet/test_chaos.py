@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
@@ -18,7 +19,6 @@ from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, draw_schedule
 from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.rpc import call
 from tests.support.tools import TOOL_PATH, needs_foundry
 

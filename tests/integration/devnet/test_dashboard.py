@@ -12,11 +12,11 @@ from eth_abi.abi import encode
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.bundle import EXAMPLE_DRAFT
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.tools import needs_chromium
 

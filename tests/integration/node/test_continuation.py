@@ -11,6 +11,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.mnemonic import derive_key
 from sequencer.api.transactions import RawTransaction
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import change_setting
@@ -24,7 +25,6 @@ from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.genesis.accounts import USER_BALANCE
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.cli import JsonCli
 from tests.support.node_cluster import NAMES, NodeCluster
 from tests.support.tools import needs_foundry

@@ -10,6 +10,7 @@ import pytest
 import structlog
 
 from sequencer.api.encoding import from_json
+from sequencer.api.mnemonic import derive_key
 from sequencer.node.bridge.reader import L1Reader
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.events import L1EntriesFinalized, L1FinalityViolated
@@ -21,7 +22,6 @@ from sequencer.sdk.bridge.transactions import broadcast
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
 from tests.support.core.committee import VERIFY, make_genesis
 from tests.support.core.inbox import add_l1

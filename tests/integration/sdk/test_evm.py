@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from sequencer.api.contracts import load_contract
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.evm import FAUCET_WEI, request_ether
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
@@ -21,7 +22,6 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import RejectedError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
 from sequencer.sdk.transport import Endpoint, Params
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.integration.sdk.test_encryption import record_requests
 from tests.support.devnet import DevnetProcess, start_devnet
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from p2p.memory import MemoryHub
 from sequencer.api.contracts import load_contract
 from sequencer.api.genesis_file import read_genesis
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting, read_home
 from sequencer.node.node import NodeHooks, run_node
@@ -57,7 +58,6 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.errors import UnreachableError
 from sequencer.testing.devnet.anvil import Anvil
 from sequencer.testing.devnet.fault_types import ProviderFaults
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.testing.devnet.l1_provider import L1Provider, serve_provider
 from tests.support.cli import JsonCli
 from tests.support.tools import needs_foundry

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
@@ -16,7 +17,7 @@ from sequencer.protocol.ethereum.transaction import SET_CODE, Transaction, get_a
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key, make_evm_state
+from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from tests.support.core.execution import GENESIS, EngineHarness, verify_token
 
 CHAIN_A, CHAIN_B = 901, 902

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from sequencer.api.keys import read_key
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk import Account
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.atomicity.development.settings import SETTINGS_KEY, Clock, read_settings
 from sequencer.execution.atomicity.development.undo_log import UndoLog, make_reverted_key
+from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import control as controls
@@ -29,7 +29,9 @@ NO_SNAPSHOT = "NO_SNAPSHOT"
 class Controller:
     """The control of one height, and the VMs to which it applies."""
 
-    def __init__(self, block: BlockContext, system: Journal, vms: Mapping[RollupId, EvmVM], max_undo_bytes: int) -> None:
+    def __init__(
+        self, block: BlockContext, system: Journal, vms: Mapping[RollupId, EvmVM], max_undo_bytes: int
+    ) -> None:
         self._block, self._system, self._vms, self._max_undo_bytes = block, system, vms, max_undo_bytes
         self._parents = {rollup: vm.snapshot() for rollup, vm in vms.items()}
         self._settings = read_settings(system.get)
@@ -48,7 +50,7 @@ class Controller:
         return None
 
     def end_block(self) -> None:
-        """Apply the control, or else seal the blocks that are due. Record what has changed for the snapshots."""
+        """Apply the control, or else seal the blocks that are due."""
         before = self._settings
         if self.control is None:
             self._seal_due_blocks()
@@ -56,8 +58,6 @@ class Controller:
             self._apply(self.control)
         if self._settings != before:
             self._system.set(SETTINGS_KEY, self._settings.to_bytes())
-        if self._log.newest_id and not isinstance(self.control, controls.RevertToSnapshot):
-            self._record_changes()
 
     def _seal_due_blocks(self) -> None:
         settings, now_ms = self._settings, self._block.time_ms
@@ -121,9 +121,10 @@ class Controller:
         counted = {key for key in writes if not layout.is_head_key(key)}
         self._system.add(make_size_key(rollup), vm.get_growth_since(checkpoint, counted))
 
-    def _record_changes(self) -> None:
-        for vm in self._vms.values():
-            vm.flush()
+    def record_changes(self) -> None:
+        """Add the values that this height has overwritten to the undo log. The VMs must have been flushed."""
+        if not self._log.newest_id or isinstance(self.control, controls.RevertToSnapshot):
+            return
         states = ((rollup, self._vms[rollup].snapshot(), parent) for rollup, parent in self._parents.items())
         self._log.record((rollup, *write) for rollup, new, old in states for write in iterate_changes(new, old))
         if self._log.size > self._max_undo_bytes:

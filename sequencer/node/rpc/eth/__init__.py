@@ -12,6 +12,9 @@ receipts          explains a receipt, and waits for one
 txpool            shows the mempool
 block_simulation  runs calls in hypothetical blocks
 simulation        runs bundles without submitting them
+development       the methods that only a development network serves
+controls          its snapshots, clock, mining and state edits
+wallet            its unlocked and impersonated accounts
 debug_traces      traces in geth's format
 parity_traces     traces in Parity's format
 otterscan         blocks and transactions in Otterscan's format

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from typing import Protocol
 
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 
 
@@ -44,6 +44,24 @@ class EvmBackend(Protocol):
 
     async def wait_until_stored(self) -> None:
         """Wait until the blocks that have been executed so far are on disk."""
+
+    async def wait_until_executed(self, item_ids: Set[Digest]) -> None:
+        """Wait until these items have left the mempool, and the blocks executed by then are on disk."""
+
+    def list_executable(self) -> Set[Digest]:
+        """Return the ids of the mempool's items whose Ethereum transactions have all their predecessors."""
+
+    async def wait_until_mined(self, item_ids: Set[Digest] | None = None) -> None:
+        """Wait a limited time for items that are about to run. The default is all that automatic mining will run."""
+
+    async def wait_for_automine(self, item_id: Digest) -> None:
+        """Like `wait_until_mined`, for a new item if automatic mining on a development network will run it (A43)."""
+
+    def get_last_revert(self, rollup: RollupId) -> tuple[int, int]:
+        """Return the number of reverts up to the latest durable block, and the rollup's head after the last (A44)."""
+
+    def get_pending_sequence(self, payer: Address) -> int:
+        """Return the sequence number for the next item on a payer's first channel."""
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         """Return the account's lowest nonce that is neither executed nor in the mempool."""

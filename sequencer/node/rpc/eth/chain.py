@@ -117,9 +117,8 @@ class Chain:
 
     async def read_state(self, number: int) -> StateTree | None:
         """Return the state after a block up to the head, or None if the node does not have it."""
-        if self._is_in_genesis(number):
-            return self._genesis_state
-        return await self.backend.read_state(self.rollup.id, number)
+        state = await self.backend.read_state(self.rollup.id, number)  # A test control can edit block 0.
+        return self._genesis_state if state is None and self._is_in_genesis(number) else state
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""

@@ -35,8 +35,11 @@ from sequencer.node.rpc.eth import (
 )
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.controls import CLIENT_VERSION, Controls
+from sequencer.node.rpc.eth.development import list_development_methods
 from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.wallet import Wallet
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.hashing import keccak
 
@@ -46,12 +49,12 @@ _Function: TypeAlias = Callable[[Chain, Any], Awaitable[object]]
 class Endpoint:
     """The handlers and filters at `/evm/<name>`."""
 
-    def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots) -> None:
+    def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots, controls: Controls) -> None:
         self.node = node
         self.filters = filters = FilterTable()
         self._chain = chain
         constants = {
-            "web3_clientVersion": f"sequencer/v{__version__}",
+            "web3_clientVersion": CLIENT_VERSION if node.genesis.is_development else f"sequencer/v{__version__}",
             "net_version": str(chain.rollup.chain_id),
             "net_listening": True,
             "eth_chainId": hex(chain.rollup.chain_id),
@@ -140,6 +143,8 @@ class Endpoint:
             ("ots_getTransactionBySenderAndNonce", ots.NonceParams, address_search.find_by_nonce),
             ("ots_getContractCreator", ots.ContractParams, partial(address_search.find_creator, slots)),
         )
+        if node.genesis.is_development:
+            self.handlers |= self.bind(*list_development_methods(controls, Wallet(node, slots)))
         network_methods: list[tuple[Method[Any, Any], _Function]] = [
             (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),
             (SEND_RAW_BUNDLE, partial(submission.send_bundle, node)),
@@ -163,10 +168,10 @@ class Endpoint:
 
 def make_endpoints(node: RpcBackend, backend: EvmBackend, limits: RpcLimits) -> dict[str, Endpoint]:
     """Return the endpoint of each embedded EVM rollup by its path."""
-    genesis, slots = node.genesis, ExecutionSlots()
+    genesis, slots, controls = node.genesis, ExecutionSlots(), Controls(node)
     rollups = map(genesis.get_rollup, genesis.item_rules.evm_rollups.values())
     chains = [Chain(backend, genesis, rollup, limits) for rollup in rollups]
-    return {EVM_PATH_PREFIX + chain.rollup.name: Endpoint(node, chain, slots) for chain in chains}
+    return {EVM_PATH_PREFIX + chain.rollup.name: Endpoint(node, chain, slots, controls) for chain in chains}
 
 
 async def _get_constant(value: object, chain: Chain, params: NoParams) -> object:

@@ -1,7 +1,7 @@
 """Filters, which report what has happened since their last poll. A subscription is a filter that the server polls.
 
-A filter stores only a position in the chain, so nothing accumulates for a client that stops polling. Blocks are final,
-so no log is ever reported as removed.
+A filter stores only a position in the chain, so nothing accumulates for a client that stops polling. No log is ever
+reported as removed: blocks are final, and after `evm_revert` a filter continues from the snapshot's block.
 """
 
 from __future__ import annotations
@@ -41,6 +41,19 @@ class Cursor(Protocol):
         """Return a bounded number of further events. If the call fails or is cancelled, the position stays."""
 
 
+class _RevertWatch:
+    """Moves a position back when a test control has reverted the chain (A44)."""
+
+    def __init__(self, chain: Chain) -> None:
+        self._chain = chain
+        self._seen, _ = chain.backend.get_last_revert(chain.rollup.id)
+
+    def rewind(self, position: int) -> int:
+        count, head = self._chain.backend.get_last_revert(self._chain.rollup.id)
+        is_new, self._seen = count != self._seen, count
+        return min(position, head + 1) if is_new else position
+
+
 class BlockCursor:
     """Reports each new block."""
 
@@ -50,8 +63,10 @@ class BlockCursor:
         self._chain = chain
         self._describe = describe
         self._next = chain.head.number + 1
+        self._reverts = _RevertWatch(chain)
 
     async def poll(self) -> Sequence[object]:
+        self._next = self._reverts.rewind(self._next)
         start, stop = self._next, min(self._chain.head.number + 1, self._next + MAX_HEADERS_PER_POLL)
         events: list[object] = []
         while start < stop:
@@ -75,10 +90,12 @@ class LogCursor:
         self.criteria = criteria
         self._chain = chain
         self._matcher = LogMatcher(criteria)
-        self._next = max(chain.head.number + 1, first)
+        self._first, self._next = first, max(chain.head.number + 1, first)
+        self._reverts = _RevertWatch(chain)
         self.units = FILTER_UNITS + self._matcher.size
 
     async def poll(self) -> Sequence[object]:
+        self._next = max(self._reverts.rewind(self._next), self._first)
         stop = min(self._chain.head.number, self._last, self._next + MAX_BLOCK_RANGE) + 1
         logs, self._next = await search_logs(self._chain, self._matcher, range(self._next, stop))
         return logs

@@ -74,7 +74,7 @@ def format_transaction(transaction: Transaction) -> Json:
         "transactionIndex": None,
         "hash": transaction.hash,
         "type": hex(transaction.type),
-        "chainId": hex(transaction.chain_id or 0),
+        "chainId": None if transaction.chain_id is None else hex(transaction.chain_id),
         "from": transaction.sender,
         "to": transaction.to or None,
         "nonce": hex(transaction.nonce),

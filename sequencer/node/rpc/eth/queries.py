@@ -133,8 +133,9 @@ async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
 
 async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
     """Return a transaction from the mempool, or its block and index."""
-    if (pending := chain.backend.get_pending_transaction(digest)) is not None:
+    pending = chain.backend.get_pending_transaction(digest)
+    if pending is not None and pending.chain_id is not None:
         return pending if pending.chain_id == chain.rollup.chain_id else None
     await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
     block = await chain.find_block(digest)
-    return None if block is None or (index := block.find_transaction(digest)) is None else (block, index)
+    return pending if block is None or (index := block.find_transaction(digest)) is None else (block, index)

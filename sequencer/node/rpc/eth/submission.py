@@ -13,9 +13,10 @@ from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import IncludedTransaction
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import InvalidTransactionError, parse_transaction
 from sequencer.protocol.host.effects import SubmissionResult
-from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item
+from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, make_chain_condition
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.vm.interface import LegFailure
@@ -37,11 +38,13 @@ def make_rejection_error(rejection: Rejection, is_bundle: bool = True) -> RpcErr
     return make_error(f"oversized data: the item {message}" if rejection.path == "item" else message)
 
 
-async def _submit(node: RpcBackend, item: bytes, is_bundle: bool) -> SubmissionResult:
+async def _submit(node: RpcBackend, chain: Chain, item: bytes, is_bundle: bool) -> SubmissionResult:
     deadline = trio.current_time() + MAX_BACKLOG_WAIT_SECONDS
     while True:
         (result,) = await node.submit_items((item,))
         if (rejection := result.rejection) is None:
+            if chain.genesis.is_development:  # Tests that are written for Hardhat read the state without a receipt.
+                await chain.backend.wait_for_automine(result.item_id)
             return result
         retry_at = trio.current_time() + result.retry_after_ms / 1_000
         if not result.retry_after_ms or rejection.path != "item" or retry_at > deadline:
@@ -59,10 +62,12 @@ async def _send(node: RpcBackend, chain: Chain, raw: bytes, conditions: tuple[Ev
         raise make_error(str(error)) from None
     if chain_id not in (None, chain.rollup.chain_id):
         raise make_error(f"invalid chain id for signer: have {chain_id} want {chain.rollup.chain_id}")
-    result = await _submit(node, encode_evm_item([raw], conditions=conditions), is_bundle=False)
+    if chain_id is None:
+        conditions = (make_chain_condition(chain.rollup.chain_id), *conditions)
+    result = await _submit(node, chain, encode_evm_item([raw], conditions=conditions), is_bundle=False)
     if result.is_known:
         raise make_error("already known")
-    return result.item_id
+    return keccak(raw)
 
 
 async def send_transaction(node: RpcBackend, chain: Chain, params: api.DataParams) -> bytes:
@@ -86,7 +91,7 @@ def encode_bundle(bundle: api.RawBundle) -> bytes:
 
 async def send_bundle(node: RpcBackend, chain: Chain, params: api.BundleParams) -> api.SentBundle:
     """Submit a bundle. Sending a pending bundle again is not an error."""
-    return {"bundleHash": (await _submit(node, encode_bundle(params.bundle), is_bundle=True)).item_id}
+    return {"bundleHash": (await _submit(node, chain, encode_bundle(params.bundle), is_bundle=True)).item_id}
 
 
 async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> api.BundleReport | None:

@@ -2,36 +2,15 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
-from functools import cache
-
-from coincurve import PrivateKey
-
 from sequencer.api.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, MULTICALL_ADDRESS, load_contract
+from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
-MNEMONIC = "test test test test test test test test test test test junk"
-"""The public mnemonic of anvil and Hardhat."""
-ACCOUNT_COUNT = 10
 ACCOUNT_BALANCE = 10_000 * 10**18
 FAUCET_INDEX = ACCOUNT_COUNT - 1
-_HARDENED = 1 << 31
-
-
-@cache
-def derive_key(index: int) -> bytes:
-    """Return the private key of the mnemonic at the path m/44'/60'/0'/0/index (BIP-32, BIP-39)."""
-    node = hmac.digest(b"Bitcoin seed", hashlib.pbkdf2_hmac("sha512", MNEMONIC.encode(), b"mnemonic", 2_048), "sha512")
-    key, chain_code = PrivateKey(node[:32]), node[32:]
-    for child in (44 + _HARDENED, 60 + _HARDENED, _HARDENED, 0, index):
-        parent = b"\0" + key.secret if child >= _HARDENED else key.public_key.format()
-        node = hmac.digest(chain_code, parent + child.to_bytes(4), "sha512")
-        key, chain_code = key.add(node[:32]), node[32:]
-    return key.secret
 
 
 def make_development_contracts() -> dict[str, bytes]:

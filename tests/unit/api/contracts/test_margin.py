@@ -11,6 +11,7 @@ import pytest
 
 from examples.margin_market import LIQUIDATION_GAS, Market, Position
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
+from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import decode_revert_reason
@@ -20,7 +21,6 @@ from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, bind_and_sign
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from tests.support.core.evm import CHAIN_A, CHAIN_B, FOREVER, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
 

@@ -1,0 +1,119 @@
+"""The parameters of the methods that only a development network serves (`specs/eth-rpc.md`)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from sequencer.api.encoding import StrictStruct, make_scalar
+from sequencer.api.ethereum import Address, CallObject, Code, Data, Quantity, Quantity64, read_quantity
+from sequencer.protocol.items.control import MAX_SECONDS
+
+
+def _read_seconds(value: object, path: str) -> int:
+    """Parse a quantity or, as Hardhat does, a decimal string."""
+    is_decimal = type(value) is str and value.isascii() and value.isdigit() and len(value) < 20
+    return read_quantity(int(str(value)) if is_decimal else value, path, MAX_SECONDS)
+
+
+def _read_mine_options(value: object, path: str) -> tuple[int | None, int]:
+    """Parse a timestamp, or an object with an optional timestamp and number of blocks."""
+    if not isinstance(value, dict):
+        return _read_seconds(value, path), 1
+    timestamp, blocks = value.get("timestamp"), value.get("blocks")
+    count = 1 if blocks is None else read_quantity(blocks, f"{path}.blocks")
+    return None if timestamp is None else _read_seconds(timestamp, f"{path}.timestamp"), count
+
+
+if TYPE_CHECKING:
+    Seconds = int
+    MineOptions = tuple[int | None, int]
+else:
+    Seconds = make_scalar("Seconds", _read_seconds)
+    MineOptions = make_scalar("MineOptions", _read_mine_options)
+
+
+class SnapshotParams(StrictStruct, frozen=True):
+    """The result of `evm_snapshot`."""
+
+    id: Quantity64
+
+
+class TimeParams(StrictStruct, frozen=True):
+    """A timestamp or a duration."""
+
+    seconds: Seconds
+
+
+class SwitchParams(StrictStruct, frozen=True):
+    """Whether to turn something on."""
+
+    enabled: bool
+
+
+class MineParams(StrictStruct, frozen=True):
+    """A number of blocks, and the seconds between their timestamps."""
+
+    count: Quantity64 | None = None
+    interval: Seconds | None = None
+
+
+class EvmMineParams(StrictStruct, frozen=True):
+    """The timestamp of the first block, and the number of blocks."""
+
+    options: MineOptions | None = None
+
+
+class AddressParams(StrictStruct, frozen=True):
+    """An account."""
+
+    address: Address
+
+
+class NumberParams(StrictStruct, frozen=True):
+    """An account's new balance in wei, or its new nonce."""
+
+    address: Address
+    value: Quantity
+
+
+class CodeParams(StrictStruct, frozen=True):
+    """An account's new code."""
+
+    address: Address
+    code: Code
+
+
+class SlotParams(StrictStruct, frozen=True):
+    """A storage slot and its new value."""
+
+    address: Address
+    slot: Quantity
+    value: Quantity
+
+
+class TransactionParams(StrictStruct, frozen=True):
+    """A transaction for the node to complete and sign."""
+
+    transaction: CallObject
+
+
+class SignParams(StrictStruct, frozen=True):
+    """A signer and a message."""
+
+    address: Address
+    message: Data
+
+
+class PersonalSignParams(StrictStruct, frozen=True):
+    """A message and its signer. The password is ignored."""
+
+    message: Data
+    address: Address
+    password: str | None = None
+
+
+class TypedDataParams(StrictStruct, frozen=True):
+    """A signer, and EIP-712 data as an object or in JSON."""
+
+    address: Address
+    data: str | dict[str, Any]

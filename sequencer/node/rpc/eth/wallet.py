@@ -1,0 +1,126 @@
+"""The unlocked and the impersonated accounts of a development network, for which a node sends transactions (A43)."""
+
+from __future__ import annotations
+
+import json
+from functools import cache
+from typing import Any
+
+import trio
+from msgspec import structs
+
+from sequencer.api import ethereum as eth
+from sequencer.api import ethereum_controls as api
+from sequencer.api.methods import NoParams
+from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth import calls, submission
+from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum import transaction as transactions
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import sign_digest
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.control import L1_REFUSAL
+
+MAX_IMPERSONATED = 65_536
+
+
+@cache
+def _map_keys() -> dict[bytes, bytes]:
+    return {transactions.get_address(key): key for key in map(derive_key, range(ACCOUNT_COUNT))}
+
+
+def _get_key(address: bytes, remedy: str = "use one of eth_accounts") -> bytes:
+    if (key := _map_keys().get(address)) is None:
+        raise make_error(f"unknown account 0x{address.hex()}; {remedy}")
+    return key
+
+
+class Wallet:
+    """The methods of one endpoint. Only this node knows which accounts are impersonated, and only until it stops."""
+
+    def __init__(self, node: RpcBackend, slots: ExecutionSlots) -> None:
+        self._node, self._slots = node, slots
+        self._impersonated: set[bytes] = set()
+        self._impersonates_all = False
+        self._lock = trio.Lock()
+        """Held from choosing a nonce until the transaction is mined, so that the next estimate sees its effects."""
+
+    async def impersonate(self, chain: Chain, params: api.AddressParams) -> None:
+        _check_impersonation(chain)
+        if len(self._impersonated) >= MAX_IMPERSONATED:
+            raise make_error("too many impersonated accounts; use anvil_autoImpersonateAccount")
+        self._impersonated.add(params.address)
+
+    async def stop_impersonating(self, chain: Chain, params: api.AddressParams) -> None:
+        self._impersonated.discard(params.address)
+
+    async def impersonate_all(self, chain: Chain, params: api.SwitchParams) -> None:
+        _check_impersonation(chain)
+        self._impersonates_all = params.enabled
+
+    async def send_transaction(self, chain: Chain, params: api.TransactionParams) -> bytes:
+        """Complete, sign and submit a transaction, and return its hash."""
+        async with self._lock:
+            raw = await self.sign_transaction(chain, params)
+            return await submission.send_transaction(self._node, chain, eth.DataParams(raw))
+
+    async def sign_transaction(self, chain: Chain, params: api.TransactionParams) -> bytes:
+        """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""
+        sender = params.transaction.sender or next(iter(_map_keys()))
+        is_impersonated = sender not in _map_keys() and (self._impersonates_all or sender in self._impersonated)
+        key = None if is_impersonated else _get_key(sender, "call anvil_impersonateAccount first, or sign locally")
+        transaction = await self._complete(chain, structs.replace(params.transaction, sender=sender))
+        return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
+
+    async def _complete(self, chain: Chain, call: eth.CallObject) -> Transaction:
+        gas = call.gas or int(await calls.estimate_gas(self._slots, chain, eth.CallParams(call)), 16)
+        base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
+        transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
+        if call.gas_price is not None and not transaction.authorizations:
+            kind = transactions.LEGACY if call.access_list is None else transactions.ACCESS_LIST
+            transaction = structs.replace(transaction, type=kind)
+        elif call.gas_price is None and call.max_fee_per_gas is None:
+            transaction = structs.replace(
+                transaction, max_fee_per_gas=2 * base_fee + transaction.max_priority_fee_per_gas
+            )
+        nonce = (
+            chain.backend.get_pending_nonce(chain.rollup.id, transaction.sender) if call.nonce is None else call.nonce
+        )
+        return structs.replace(transaction, chain_id=call.chain_id or chain.rollup.chain_id, nonce=nonce)
+
+
+def _check_impersonation(chain: Chain) -> None:
+    if not chain.genesis.item_rules.allows_state_edits:
+        raise make_error(f"impersonation {L1_REFUSAL}")
+
+
+async def list_accounts(chain: Chain, params: NoParams) -> list[bytes]:
+    """Return the unlocked accounts."""
+    return list(_map_keys())
+
+
+async def sign_message(chain: Chain, params: api.SignParams | api.PersonalSignParams) -> bytes:
+    """Return the EIP-191 signature of a message."""
+    prefix = b"\x19Ethereum Signed Message:\n%d" % len(params.message)
+    return sign_digest(_get_key(params.address), keccak(prefix + params.message))
+
+
+async def sign_typed_data(chain: Chain, params: api.TypedDataParams) -> bytes:
+    """Return the EIP-712 signature of structured data."""
+    key = _get_key(params.address)
+    return sign_digest(key, await run_metered_thread(lambda: _hash_typed_data(params.data)))
+
+
+def _hash_typed_data(data: str | dict[str, Any]) -> bytes:
+    from eth_account.messages import encode_typed_data
+
+    try:
+        message = encode_typed_data(full_message=json.loads(data) if isinstance(data, str) else data)
+    except Exception as error:  # noqa: BLE001 - the library has many types of exception for malformed input
+        raise DecodeError("$.data", f"is not valid EIP-712 data: {str(error)[:200]}") from None
+    return keccak(b"\x19" + message.version + message.header + message.body)

@@ -1,0 +1,153 @@
+"""The test controls and the unlocked accounts of a development network, through JSON-RPC."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import trio
+from eth_account import Account
+from eth_account.messages import encode_defunct, encode_typed_data
+from msgspec.structs import replace
+
+from sequencer.protocol.ethereum.transaction import LEGACY
+from tests.integration.eth.conftest import LOGGER, REVERTER, ROLLUPS, EthNode
+from tests.support.core.evm import ALICE, BOB, sign
+from tests.support.node_cluster import NAMES, NodeCluster
+
+B = "/evm/evm-b"
+STRANGER = bytes([9]) * 20
+
+
+async def start(nursery: trio.Nursery, home: Path, http: httpx.AsyncClient, names: tuple[str, ...]) -> EthNode:
+    await (cluster := NodeCluster(home, nursery, names, rollups=ROLLUPS, is_development=True)).start()
+    return EthNode(cluster, http)
+
+
+@pytest.fixture
+async def devnet(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+    return await start(nursery, tmp_path, http, ("val0",))
+
+
+async def send(node: EthNode, path: str = "/evm/evm-a", **fields: object) -> Any:
+    digest = await node.call("eth_sendTransaction", {"from": ALICE, "to": BOB, **fields}, path=path)
+    return await node.poll("eth_getTransactionReceipt", digest, path=path)
+
+
+async def get_head(node: EthNode, path: str = "/evm/evm-a") -> Any:
+    return await node.call("eth_getBlockByNumber", "latest", False, path=path)
+
+
+async def test_other_networks_refuse_controls_and_name_the_remedy(node: EthNode) -> None:
+    for method in ("evm_snapshot", "anvil_mine", "hardhat_setBalance"):
+        assert "only a development network" in (await node.fail(method))[1]
+    assert await node.call("eth_accounts") == []
+
+
+async def test_edits_are_readable_at_once_and_a_later_block_replays_on_them(devnet: EthNode) -> None:
+    await devnet.call("hardhat_setBalance", STRANGER, hex(2**256 - 1))
+    await devnet.call("anvil_setCode", BOB, LOGGER)
+    await devnet.call("anvil_setNonce", STRANGER, "0x9")
+    assert await devnet.call("anvil_setStorageAt", BOB, "0x1", (5).to_bytes(32))
+    assert await devnet.call("eth_blockNumber") == "0x0"
+    assert await devnet.call("eth_getBalance", STRANGER) == hex(2**240 - 1)
+    assert int(await devnet.call("eth_getStorageAt", BOB, "0x1"), 16) == 5
+
+    assert "anvil_impersonateAccount" in (await devnet.fail("eth_sendTransaction", {"from": STRANGER}))[1]
+    await devnet.call("anvil_impersonateAccount", STRANGER)
+    receipt = await send(devnet, **{"from": STRANGER})
+    assert (receipt["from"], len(receipt["logs"])) == (f"0x{STRANGER.hex()}", 1)
+    await devnet.call("anvil_setCode", BOB, REVERTER)
+    assert (await devnet.fail("eth_sendTransaction", {"to": BOB}))[0] == 3
+    trace = await devnet.call("debug_traceTransaction", receipt["transactionHash"], {"tracer": "callTracer"})
+    assert "error" not in trace
+    assert await devnet.call("eth_getTransactionCount", STRANGER, "0x0") == "0x9"
+
+
+async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCode", BOB, LOGGER)
+    snapshot, watch = await devnet.call("evm_snapshot"), await devnet.call("eth_newFilter", {})
+    first, second = [await send(devnet, data=bytes([number]) * 32) for number in (1, 2)]
+    await send(devnet, B)
+    assert len(await devnet.call("eth_getFilterChanges", watch)) == 2
+    gapped = await devnet.call("eth_sendRawTransaction", sign(devnet.wallet.make(nonce=3)).raw)
+
+    assert [await devnet.call("evm_revert", snapshot, path=B) for _ in range(2)] == [True, False]
+    assert [await devnet.call("eth_blockNumber", path=path) for path in ("/evm/evm-a", B)] == ["0x0", "0x0"]
+    assert await devnet.call("eth_getTransactionByHash", gapped) is None
+    await devnet.call("evm_mine")
+    again = await send(devnet, data=bytes([1]) * 32)
+    assert (again["transactionHash"], again["blockNumber"]) == (first["transactionHash"], "0x2")
+    assert await devnet.call("eth_getTransactionReceipt", second["transactionHash"]) is None
+    assert await devnet.call("eth_getBlockByHash", first["blockHash"], False) is None
+    assert await devnet.call("eth_getFilterChanges", watch) == again["logs"]
+    assert await devnet.call("eth_getLogs", {"fromBlock": "0x0"}) == again["logs"]
+
+
+async def test_each_mined_block_has_its_own_timestamp_and_state(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCode", BOB, bytes.fromhex("435f5260205ff3"))  # Returns the block number.
+    await devnet.call("evm_setNextBlockTimestamp", 2**32)
+    await devnet.call("hardhat_mine", hex(300), "0xa")
+    for number in (1, 100, 256, 257, 300):
+        block = await devnet.call("eth_getBlockByNumber", hex(number), False)
+        assert int(block["timestamp"], 16) == 2**32 + 10 * (number - 1)
+        assert await devnet.call("eth_getBlockByHash", block["hash"], False) == block
+        assert int(await devnet.call("eth_call", {"to": BOB}, hex(number)), 16) == number
+    assert (await get_head(devnet, B))["timestamp"] == block["timestamp"]
+    assert "lower than" in (await devnet.fail("evm_setNextBlockTimestamp", 2**32))[1]
+
+
+async def test_transactions_wait_without_automine_and_share_the_mined_block(devnet: EthNode) -> None:
+    await devnet.call("evm_setAutomine", False)
+    hashes = [await devnet.call("eth_sendTransaction", {"to": BOB}) for _ in range(3)]
+    await devnet.cluster.wait_for_height(await devnet.cluster.get_height("val0") + 3)
+    assert (await devnet.call("hardhat_getAutomine"), await devnet.call("eth_blockNumber")) == (False, "0x0")
+    await devnet.call("evm_mine")
+    head = await get_head(devnet)
+    assert (head["number"], head["transactions"]) == ("0x1", hashes)
+    waiting = await devnet.call("eth_sendTransaction", {"to": BOB})
+    await devnet.call("evm_setIntervalMining", 1)
+    await devnet.poll("eth_getTransactionReceipt", waiting)
+
+
+async def test_transaction_without_a_chain_id_has_a_receipt_on_each_chain(devnet: EthNode) -> None:
+    raw = sign(replace(devnet.wallet.make(to=b""), type=LEGACY, chain_id=None)).raw
+    (digest,) = {await devnet.call("eth_sendRawTransaction", raw, path=path) for path in ("/evm/evm-a", B)}
+    receipts = [await devnet.poll("eth_getTransactionReceipt", digest, path=path) for path in ("/evm/evm-a", B)]
+    assert receipts[0]["contractAddress"] == receipts[1]["contractAddress"]
+    assert receipts[0]["blockHash"] != receipts[1]["blockHash"]
+
+
+async def test_unlocked_account_signs_messages_and_typed_data(devnet: EthNode) -> None:
+    signer = (await devnet.call("eth_accounts"))[1]
+    types = {"EIP712Domain": [{"name": "name", "type": "string"}], "Note": [{"name": "n", "type": "uint8"}]}
+    data = {"types": types, "primaryType": "Note", "domain": {"name": "Test"}, "message": {"n": 1}}
+    for message, signature in (
+        (encode_defunct(b"hi"), await devnet.call("eth_sign", signer, b"hi")),
+        (encode_defunct(b"hi"), await devnet.call("personal_sign", b"hi", signer)),
+        (encode_typed_data(full_message=data), await devnet.call("eth_signTypedData_v4", signer, data)),
+    ):
+        assert Account.recover_message(message, signature=signature).lower() == signer
+    assert "EIP-712" in (await devnet.fail("eth_signTypedData_v4", signer, "{}"))[1]
+
+
+async def test_four_validators_agree_on_concurrent_controls_and_on_a_revert_after_a_restart(
+    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+) -> None:
+    first = await start(nursery, tmp_path, http, NAMES)
+    cluster, nodes = first.cluster, [EthNode(first.cluster, http, name) for name in NAMES]
+    async with trio.open_nursery() as calls:
+        for node in nodes[:2]:
+            calls.start_soon(node.call, "evm_mine")
+    await cluster.wait_for_height(max([await cluster.get_height(name) for name in NAMES]))
+    snapshot, head = await first.call("evm_snapshot"), await get_head(first)
+    assert head["number"] == "0x2"
+    await send(first)
+    await cluster.kill(*NAMES)
+    await cluster.start()
+    assert await nodes[2].call("evm_revert", snapshot)
+    await cluster.wait_for_height(height := await cluster.get_height(nodes[2].name) + 1)
+    assert [await get_head(node) for node in nodes] == [head] * 4
+    assert len({tuple(await cluster.get_commitments(name, height - 1)) for name in NAMES}) == 1
