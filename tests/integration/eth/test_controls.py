@@ -31,7 +31,7 @@ async def devnet(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient)
     return await start(nursery, tmp_path, http, ("val0",))
 
 
-async def send(node: EthNode, path: str = "/evm/evm-a", **fields: object) -> Any:
+async def send(node: EthNode, path: str = "/evm/evm-a", /, **fields: object) -> Any:
     digest = await node.call("eth_sendTransaction", {"from": ALICE, "to": BOB, **fields}, path=path)
     return await node.poll("eth_getTransactionReceipt", digest, path=path)
 

@@ -159,7 +159,7 @@ async def open_next_block(
     """Return the start of the block that would be sealed now, or that follows an older block by one second."""
     runner = chain.backend.make_runner()
     vm = runner.vms[chain.rollup.id]
-    tree, environment = vm.snapshot(), vm.get_environment(runner.block)
+    tree, environment = vm.snapshot(), vm.get_environment(runner.evm_block)
     if block not in (None, "latest", "safe", "finalized", "pending"):
         parent = layout.read_head(tree := await chain.get_state(block))
         if parent.number + 1 != environment.number:

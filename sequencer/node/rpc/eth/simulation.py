@@ -152,7 +152,7 @@ def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
 
 def _repeats_timestamp(runner: EvmRunner, rollup: RollupId) -> bool:
     vm = runner.vms[rollup]
-    return vm.get_environment(runner.block).timestamp == read_head(vm.state).timestamp
+    return vm.get_environment(runner.evm_block).timestamp == read_head(vm.state).timestamp
 
 
 async def _cover_next_second(
