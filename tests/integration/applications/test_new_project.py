@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
-from sequencer.testing.devnet.genesis.evm_genesis import derive_key
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import NODE_MODULES, SOLC, TOOL_PATH, needs_foundry, needs_node
 
