@@ -288,7 +288,7 @@ async def test_large_log_results_fail_a_query_and_are_paged_for_a_filter(
     receipts = [await node.transact(node.wallet.make(to=logger, data=word)) for word in (ONE, TWO, bytes(32))]
     assert await node.call("eth_getLogs", {"fromBlock": "0x0", "topics": [TWO]}) == receipts[1]["logs"]
     assert await node.call("eth_getLogs", {"fromBlock": "0x0", "topics": [None, None]}) == []
-    monkeypatch.setattr(logs, "MAX_RESULT_BYTES", 1)
+    monkeypatch.setattr(logs, "_LOG_JSON_BYTES", 1 << 40)
 
     assert (await node.fail("eth_getLogs", {"fromBlock": "0x0"}))[0] == -32005
     changes = [await node.call("eth_getFilterChanges", watched) for _ in range(3)]
