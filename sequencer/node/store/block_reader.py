@@ -14,6 +14,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -235,12 +236,12 @@ class BlockReader:
         """
         blocks: list[EvmBlock] = []
         rows, end = self._list_evm_blocks(rollup, numbers, needs_logs=not is_wanted(0))
-        gas = 0
+        gas, list_sealed = 0, lru_cache(1)(self.list_sealed_blocks)  # One height can seal hundreds of blocks.
         for number, height, bloom in rows:
             if len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
                 return blocks, number
             if is_wanted(int.from_bytes(bloom)):
-                sealed = self.list_sealed_blocks(rollup, height)
+                sealed = list_sealed(rollup, height)
                 if not sealed or not 0 <= (index := number - sealed[0].header.number) < len(sealed):
                     return blocks, number
                 blocks.append(sealed[index])

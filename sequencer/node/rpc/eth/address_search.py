@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from msgspec import Raw
@@ -26,6 +27,7 @@ MAX_STEPS = 25_000
 REPLAY_STEPS = 10
 """The cost of replaying a transaction, apart from its gas."""
 GAS_PER_STEP = 50_000
+READ_AHEAD_BLOCKS = 16
 
 
 async def search_before(slots: ExecutionSlots, chain: Chain, params: api.SearchParams) -> Raw:
@@ -111,8 +113,9 @@ async def _search(
         raise DecodeError("$.size", "must be at least 1")
     limits, found, count, size = chain.limits, list[list[_Match]](), 0, 0
     steps_left = min(MAX_STEPS, STEPS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
+    ahead: dict[int, EvmBlock] = {}
     try:
-        for number in numbers:
+        for position, number in enumerate(numbers):
             if count >= params.size or size > limits.max_response_bytes:
                 return found, False
             if steps_left <= 0:
@@ -120,7 +123,9 @@ async def _search(
                 # Foundry takes the code of an exceeded limit for throttling, and would repeat the whole search.
                 raise make_error(f"no transaction found up to the limit of one search; continue with block {last}")
             await cpu_checkpoint()
-            block = await require_block(chain, number)
+            if position % READ_AHEAD_BLOCKS == 0:
+                ahead = await _read_ahead(chain, numbers[position : position + READ_AHEAD_BLOCKS])
+            block = ahead.get(number) or await require_block(chain, number)
             steps_left -= 1 + REPLAY_STEPS * len(block.transactions) + block.header.gas_used // GAS_PER_STEP
             if block.transactions and (matches := await _match_block(slots, chain, block, params.address)):
                 found.append(matches)
@@ -131,6 +136,14 @@ async def _search(
             raise
         return found, False
     return found, True
+
+
+async def _read_ahead(chain: Chain, numbers: range) -> dict[int, EvmBlock]:
+    """Return those of the blocks that one query yields. A missing block matters only once the search reaches it."""
+    with suppress(RpcError):
+        blocks, _ = await chain.read_blocks(range(min(numbers), max(numbers) + 1))
+        return {block.header.number: block for block in blocks}
+    return {}
 
 
 async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, address: bytes) -> list[_Match]:

@@ -46,7 +46,7 @@ export function listTransactions(transactions) {
     transactions.map(({ id, height, rollups, isDecrypted, status, reason }) => [
       hashLink(id),
       heightLink(height),
-      rollups.join(", ") + (isDecrypted ? " (decrypted)" : ""),
+      (rollups.join(", ") || "system") + (isDecrypted ? " (decrypted)" : ""),
       [statusLabel(status), reason && reasonLabel(status, reason)],
     ]),
   );
