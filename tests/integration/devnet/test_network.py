@@ -39,6 +39,8 @@ def test_ready_file_has_stable_fields(devnet: DevnetProcess) -> None:
         "control",
         "dashboard",
         "chain_id",
+        "profile",
+        "is_exposed",
         "genesis",
         "rollups",
         "validators",
