@@ -242,6 +242,12 @@ class RawBundle(StrictStruct, frozen=True, rename="camel"):
     conditions: Annotated[tuple[_Conditions, ...], Meta(max_length=MAX_CONDITIONS)] | None = None
 
 
+class TransactionParams(StrictStruct, frozen=True):
+    """A transaction for the node to complete."""
+
+    transaction: CallObject
+
+
 class DataParams(StrictStruct, frozen=True):
     """A byte string, such as a signed transaction."""
 

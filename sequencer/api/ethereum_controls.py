@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from sequencer.api.encoding import StrictStruct, make_scalar
-from sequencer.api.ethereum import Address, CallObject, Code, Data, Quantity, Quantity64, read_quantity
+from sequencer.api.ethereum import Address, Code, Data, Quantity, Quantity64, read_quantity
 from sequencer.protocol.items.control import MAX_SECONDS
 
 
@@ -89,12 +89,6 @@ class SlotParams(StrictStruct, frozen=True):
     address: Address
     slot: Quantity
     value: Quantity
-
-
-class TransactionParams(StrictStruct, frozen=True):
-    """A transaction for the node to complete and sign."""
-
-    transaction: CallObject
 
 
 class SignParams(StrictStruct, frozen=True):

@@ -190,3 +190,13 @@ async def test_raw_encodings_match_the_hashes_of_the_block(node: EthNode) -> Non
     assert (to_hex(keccak(header)), to_hex(compute_list_root(receipts))) == (block["hash"], block["receiptsRoot"])
     raw = bytes.fromhex((await node.call("debug_getRawTransaction", receipt["transactionHash"]))[2:])
     assert rlp.decode(body) == [rlp.decode(header), [raw], [], []]
+
+
+async def test_filled_transaction_keeps_the_given_fields_and_gets_the_others(node: EthNode) -> None:
+    await node.transact(node.wallet.make())
+    filled = (await node.call("eth_fillTransaction", {"from": ALICE, "to": BOB, "value": "0x5"}))["tx"]
+    fields = [filled[name] for name in ("chainId", "nonce", "gas", "maxFeePerGas", "value")]
+    assert fields == [hex(each) for each in (CHAIN_A, 1, 21_000, 2 * MIN_BASE_FEE, 5)]
+    legacy = {"from": ALICE, "to": BOB, "gasPrice": hex(MIN_BASE_FEE), "nonce": "0x7", "gas": "0x7530"}
+    filled = (await node.call("eth_fillTransaction", legacy))["tx"]
+    assert [filled[name] for name in ("type", "nonce", "gas")] == ["0x0", "0x7", "0x7530"]

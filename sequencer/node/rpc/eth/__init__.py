@@ -6,6 +6,7 @@ queries           accounts, blocks, transactions and receipts
 fees              suggested and past fees
 submission        sends transactions and bundles, and reports on bundles
 calls             runs unsigned transactions and estimates their gas
+completion        chooses a transaction's missing nonce, gas and fees
 access_lists      lists the state that a transaction uses
 overrides         changes the state and the block that a call sees
 receipts          explains a receipt, and waits for one

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from sequencer.api import ethereum_controls as api
+from sequencer.api.ethereum import TransactionParams
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.eth import wallet
 from sequencer.node.rpc.eth.chain import Chain
@@ -46,8 +47,8 @@ def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> lis
         ("evm_setAccountNonce", api.NumberParams, controls.set_nonce),
         ("eth_accounts", NoParams, wallet.list_accounts),
         ("eth_requestAccounts", NoParams, wallet.list_accounts),
-        ("eth_sendTransaction", api.TransactionParams, accounts.send_transaction),
-        ("eth_signTransaction", api.TransactionParams, accounts.sign_transaction),
+        ("eth_sendTransaction", TransactionParams, accounts.send_transaction),
+        ("eth_signTransaction", TransactionParams, accounts.sign_transaction),
         ("eth_sign", api.SignParams, wallet.sign_message),
         ("personal_sign", api.PersonalSignParams, wallet.sign_message),
         ("eth_signTypedData_v4", api.TypedDataParams, wallet.sign_typed_data),

@@ -35,6 +35,7 @@ from sequencer.node.rpc.eth import (
 )
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.completion import fill_transaction
 from sequencer.node.rpc.eth.controls import CLIENT_VERSION, Controls
 from sequencer.node.rpc.eth.development import list_development_methods
 from sequencer.node.rpc.eth.filters import FilterTable
@@ -91,6 +92,7 @@ class Endpoint:
             ("eth_getRawTransactionByHash", api.HashParams, queries.get_raw_transaction),
             ("eth_getTransactionReceipt", api.HashParams, partial(receipts.get_receipt, node)),
             ("eth_call", api.CallParams, partial(calls.call, slots)),
+            ("eth_fillTransaction", api.TransactionParams, partial(fill_transaction, slots)),
             ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
             ("eth_createAccessList", api.CallParams, partial(access_lists.create_access_list, slots)),
             ("eth_simulateV1", api.SimulateParams, partial(block_simulation.simulate_blocks, slots)),

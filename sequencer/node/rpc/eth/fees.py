@@ -19,14 +19,14 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 MAX_FEE_HISTORY_BLOCKS = 128
 
 
-def _suggest_tip(base_fee: int) -> int:
+def suggest_tip(base_fee: int) -> int:
     """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A42)."""
     return 0 if base_fee == MIN_BASE_FEE else base_fee // 8
 
 
 async def get_priority_fee(chain: Chain, params: NoParams) -> str:
     """Return a priority fee for the next block."""
-    return hex(_suggest_tip(compute_next_base_fee(chain.head, chain.genesis.parameters)))
+    return hex(suggest_tip(compute_next_base_fee(chain.head, chain.genesis.parameters)))
 
 
 async def get_base_fee(chain: Chain, params: NoParams) -> str:
@@ -37,7 +37,7 @@ async def get_base_fee(chain: Chain, params: NoParams) -> str:
 async def get_gas_price(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block plus the suggested priority fee."""
     base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
-    return hex(base_fee + _suggest_tip(base_fee))
+    return hex(base_fee + suggest_tip(base_fee))
 
 
 async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:

@@ -15,15 +15,14 @@ from sequencer.api.methods import NoParams
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import RpcBackend
-from sequencer.node.rpc.eth import calls, submission
+from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.completion import complete_call
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import transaction as transactions
-from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import sign_digest
-from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.control import L1_REFUSAL
 
 MAX_IMPERSONATED = 65_536
@@ -63,35 +62,19 @@ class Wallet:
         _check_impersonation(chain)
         self._impersonates_all = params.enabled
 
-    async def send_transaction(self, chain: Chain, params: api.TransactionParams) -> bytes:
+    async def send_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
         """Complete, sign and submit a transaction, and return its hash."""
         async with self._lock:
             raw = await self.sign_transaction(chain, params)
             return await submission.send_transaction(self._node, chain, eth.DataParams(raw))
 
-    async def sign_transaction(self, chain: Chain, params: api.TransactionParams) -> bytes:
+    async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
         """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""
         sender = params.transaction.sender or next(iter(_map_keys()))
         is_impersonated = sender not in _map_keys() and (self._impersonates_all or sender in self._impersonated)
         key = None if is_impersonated else _get_key(sender, "call anvil_impersonateAccount first, or sign locally")
-        transaction = await self._complete(chain, structs.replace(params.transaction, sender=sender))
+        transaction = await complete_call(self._slots, chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
-
-    async def _complete(self, chain: Chain, call: eth.CallObject) -> Transaction:
-        gas = call.gas or int(await calls.estimate_gas(self._slots, chain, eth.CallParams(call)), 16)
-        base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
-        transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
-        if call.gas_price is not None and not transaction.authorizations:
-            kind = transactions.LEGACY if call.access_list is None else transactions.ACCESS_LIST
-            transaction = structs.replace(transaction, type=kind)
-        elif call.gas_price is None and call.max_fee_per_gas is None:
-            transaction = structs.replace(
-                transaction, max_fee_per_gas=2 * base_fee + transaction.max_priority_fee_per_gas
-            )
-        nonce = (
-            chain.backend.get_pending_nonce(chain.rollup.id, transaction.sender) if call.nonce is None else call.nonce
-        )
-        return structs.replace(transaction, chain_id=call.chain_id or chain.rollup.chain_id, nonce=nonce)
 
 
 def _check_impersonation(chain: Chain) -> None:
