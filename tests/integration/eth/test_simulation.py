@@ -136,6 +136,13 @@ async def test_simulated_transfers_appear_between_the_logs(node: EthNode) -> Non
     assert logs[2]["topics"][1:] == [word(int.from_bytes(each)) for each in (TARGET, CAROL)]
 
 
+async def test_transfers_of_very_deep_calls_are_traced_or_refused_with_a_remedy(node: EthNode) -> None:
+    block = {"stateOverrides": with_code(bytes.fromhex("5f5f5f5f5f305af1")), "calls": [{"to": TARGET}]}
+    response = await node.ask("eth_simulateV1", {"blockStateCalls": [block], "traceTransfers": True})
+    # The depth that the JSON decoder allows depends on the version of Python.
+    assert "result" in response or "without traceTransfers" in response["error"]["message"]
+
+
 async def test_invalid_simulations_have_the_standard_codes(node: EthNode) -> None:
     paid = {"from": ALICE, "to": BOB, "maxFeePerGas": hex(MIN_BASE_FEE)}
     cases: dict[int, dict[str, object]] = {

@@ -175,7 +175,7 @@ class _Simulation:
         )
         for index, (_, execution) in enumerate(calls):
             if execution.trace and execution.error is None:
-                logs = _merge_logs(msgspec.json.decode(execution.trace, type=_Frame), iter(execution.logs))
+                logs = _merge_logs(_read_frame(execution.trace), iter(execution.logs))
                 included[index] = structs.replace(included[index], logs=tuple(logs))
         formatter = BlockFormatter(EvmBlock(self._chain.rollup.id, header.to_bytes(), tuple(included)))
         results = [_format_call(formatter, index, execution) for index, (_, execution) in enumerate(calls)]
@@ -220,6 +220,14 @@ class _Frame(msgspec.Struct):
     error: str | None = None
     logs: list[_FrameLog] = []
     calls: list[_Frame] = []
+
+
+def _read_frame(trace: bytes) -> _Frame:
+    try:
+        return msgspec.json.decode(trace, type=_Frame)
+    except RecursionError:
+        message = "the calls are nested too deeply to trace their transfers; simulate them without traceTransfers"
+        raise RpcError(SimulationCode.CLIENT_LIMIT, message) from None
 
 
 def _merge_logs(root: _Frame, emitted: Iterator[Log]) -> Iterator[Log]:
