@@ -106,7 +106,8 @@ class BlockRun:
             self._decryption = BlockDecryption(genesis, header, allocation, verifier)
             self._decrypting = self._decrypt(self._decryption, encrypted)
         coordinator.begin(self._context, self._system, vms)
-        if genesis.is_development:
+        if coordinator.controller is not None:
+            coordinator.controller.has_inbox_item = any(isinstance(each, CertifiedSegment) for _, each in items)
             coordinator.evm.is_suspended = any(
                 type(each) is SignedBundle and each.bundle.is_control for _, each in items
             )

@@ -231,7 +231,7 @@ class ExecutedState:
 
     def get_available_gas(self, budget: BudgetId) -> int:
         """Return the gas that a mempool may pass on after the latest block. It is 0 while mining is off (A34, A44)."""
-        if self._config.is_development:
+        if self._config.is_development and budget != ENCRYPTED_BUDGET:  # `evm_mine` cannot see encrypted bundles.
             settings = read_settings(self.get_system_value)
             if not settings.is_automatic and settings.release_height != self.height:
                 return 0

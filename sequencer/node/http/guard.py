@@ -20,7 +20,7 @@ from sequencer.node.http.jsonrpc import encode_error
 JSON_TYPES = ("application/json", "application/json-rpc", "application/jsonrequest")
 EVM_PATH_PREFIX = "/evm/"
 LOCAL_ORIGINS = r"https?://(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?|(chrome|moz)-extension://[a-z0-9-]+"
-"""Pages and wallets that the user runs locally. They may call a devnet's Ethereum endpoints, which hold no keys."""
+"""Pages and wallets that the user runs locally. They may call a devnet's Ethereum endpoints, whose keys are public."""
 _AUTHORITY = re.compile(r"(\[[^\]]+\]|[^:]+)(?::[0-9]*)?")
 _RETRYABLE = {429: ErrorCode.LIMIT_EXCEEDED, 503: ErrorCode.UNAVAILABLE}
 

@@ -8,7 +8,7 @@ from functools import partial
 import trio
 
 from sequencer.execution.atomicity.development.settings import read_settings
-from sequencer.execution.atomicity.development.undo_log import make_reverted_key
+from sequencer.execution.atomicity.development.undo_log import RECENT_REVERTS, make_reverted_key
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
@@ -54,9 +54,11 @@ class NodeEvmBackend:
         assert isinstance(encoded, bytes)
         return Header.from_bytes(encoded)
 
-    def get_last_revert(self, rollup: RollupId) -> tuple[int, int]:
+    def list_reverts(self, rollup: RollupId, seen: int | None) -> tuple[list[int], int]:
         read = partial(self._read_durable, SYSTEM_NAMESPACE)
-        return read_settings(read).revert_count, int(read(make_reverted_key(rollup)) or 0)
+        count = read_settings(read).revert_count
+        unseen = range(0) if seen is None else range(seen + 1, count + 1)[-RECENT_REVERTS:]
+        return [int(read(make_reverted_key(rollup, each)) or 0) for each in unseen], count
 
     def _read_durable(self, namespace: RollupId, key: str) -> StateValue | None:
         engine = self._replica.engine

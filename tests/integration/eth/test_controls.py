@@ -86,6 +86,16 @@ async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements
     assert await devnet.call("eth_getLogs", {"fromBlock": "0x0"}) == again["logs"]
 
 
+async def test_filter_continues_from_the_lowest_of_several_reverts_between_two_polls(devnet: EthNode) -> None:
+    snapshot, watch = await devnet.call("evm_snapshot"), await devnet.call("eth_newBlockFilter")
+    await devnet.call("anvil_mine", "0x2")
+    assert len(await devnet.call("eth_getFilterChanges", watch)) == 2
+    await devnet.call("evm_revert", snapshot)
+    receipts = [await send(devnet) for _ in range(2)]
+    await devnet.call("evm_revert", await devnet.call("evm_snapshot"))
+    assert await devnet.call("eth_getFilterChanges", watch) == [each["blockHash"] for each in receipts]
+
+
 async def test_each_mined_block_has_its_own_timestamp_and_state(devnet: EthNode) -> None:
     await devnet.call("anvil_setCode", BOB, bytes.fromhex("435f5260205ff3"))  # Returns the block number.
     await devnet.call("evm_setNextBlockTimestamp", 2**32)
@@ -118,6 +128,17 @@ async def test_transaction_without_a_chain_id_has_a_receipt_on_each_chain(devnet
     receipts = [await devnet.poll("eth_getTransactionReceipt", digest, path=path) for path in ("/evm/evm-a", B)]
     assert receipts[0]["contractAddress"] == receipts[1]["contractAddress"]
     assert receipts[0]["blockHash"] != receipts[1]["blockHash"]
+
+
+async def test_transaction_without_a_chain_id_keeps_the_reason_of_the_chain_where_it_failed(devnet: EthNode) -> None:
+    await devnet.call("anvil_setCode", BOB, REVERTER)
+    raw = sign(replace(devnet.wallet.make(), type=LEGACY, chain_id=None)).raw
+    for path in ("/evm/evm-a", B):
+        digest = await devnet.call("eth_sendRawTransaction", raw, path=path)
+        await devnet.poll("eth_getTransactionReceipt", digest, path=path)
+    receipt = await devnet.call("eth_getTransactionReceipt", digest)
+    assert "reverted" in receipt["abortReason"]
+    assert (await devnet.call("seq_getRawBundle", receipt["bundleHash"]))["legs"][0]["chainId"] == hex(901)
 
 
 async def test_unlocked_account_signs_messages_and_typed_data(devnet: EthNode) -> None:

@@ -15,11 +15,13 @@ from sequencer.protocol.ethereum.transaction import LEGACY, impersonate
 from sequencer.protocol.items import control as controls
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.control import Control
-from sequencer.protocol.items.evm_bundle import encode_evm_item, make_chain_condition
+from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, encode_evm_item, make_chain_condition
+from sequencer.protocol.items.inbox import Deposit
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.results.executed import ExecutedBlock
 from tests.support.core import execution
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
 
 CONTRACT = bytes([7]) * 20
 STORE_TIMESTAMP = bytes.fromhex("425f55")
@@ -167,6 +169,8 @@ def test_A44_transaction_that_runs_again_after_a_revert_leaves_the_outcome_windo
     (first,) = harness.run(item := encode_plain(harness.make())).results
     harness.apply(controls.RevertToSnapshot(1))
     harness.run(item)
+    restored = ExecutionEngine.restore(GENESIS, harness.engine.take_snapshot(), harness.engine.header)
+    assert restored.get_decided_status(first.item_id) is Status.COMMIT
     harness.execute_empty(2)
     assert harness.engine.get_decided_status(first.item_id) is Status.COMMIT
     harness.execute_empty(1)
@@ -199,3 +203,22 @@ def test_A44_mempools_get_gas_without_automatic_mining_only_right_after_a_releas
         harness.apply(control)
         has_gas.append(harness.engine.get_available_gas(A) > 0)
     assert has_gas == [False, True, False, True]
+
+
+def test_A44_encrypted_bundles_do_not_wait_for_a_release(harness: Harness) -> None:
+    harness.apply(controls.SetMining(False))
+    assert harness.engine.get_available_gas(ENCRYPTED_BUDGET) > 0
+
+
+def test_A44_control_aborts_before_a_deposit_of_its_height_which_then_gets_its_block() -> None:
+    harness = Harness(add_l1(GENESIS))
+    segment = make_next_segment(harness.engine, Deposit(L1_SENDER, A, BOB.rjust(32, b"\0"), 5))
+    block = harness.run(harness.encode_control(controls.IncreaseTime(1)), certify_segment(harness.genesis, segment))
+    assert harness.get_head().number == 1
+    assert [result.reason for result in block.results] == ["BUSY", "", ""]
+
+
+def test_A43_transaction_sees_the_timestamp_of_its_block_when_the_clock_is_at_its_limit(harness: Harness) -> None:
+    harness.apply(controls.IncreaseTime(controls.MAX_SECONDS))
+    harness.run(encode_plain(harness.make(to=CONTRACT)))
+    assert harness.get_storage(CHAIN_A, CONTRACT) == harness.get_head().timestamp == controls.MAX_SECONDS

@@ -38,10 +38,12 @@ class Controller:
         self._log = UndoLog(system)
         self.control: Control | None = None
         """The control that has committed at this height. It takes effect in `end_block`."""
+        self.has_inbox_item = False
+        """Whether the block has an INBOX item, whose deposits and forced transactions cannot be ordered again."""
 
     def find_abort_reason(self, control: Control) -> str | None:
         """Return why a control aborts at this point of the block, if it does."""
-        if self.control is not None or any(vm.has_content for vm in self._vms.values()):
+        if self.control is not None or self.has_inbox_item or any(vm.has_content for vm in self._vms.values()):
             return BUSY
         if isinstance(control, controls.TakeSnapshot) and control.id != self._settings.snapshot_count + 1:
             return BUSY
@@ -100,18 +102,19 @@ class Controller:
                 self._settings = settings._replace(release_height=self._block.height)
 
     def _read_clock(self) -> int:
-        return min(self._settings.clock.read(self._block.time_ms), 1_000 * MAX_SECONDS)
+        return self._settings.clock.read(self._block.time_ms)
 
     def _set_clock(self, value_ms: int, is_stopped: bool = False) -> None:
         self._settings = self._settings._replace(clock=Clock(value_ms, self._block.time_ms, is_stopped))
 
     def _revert(self, snapshot_id: int) -> None:
         clock, changes = self._log.pop(snapshot_id)
+        count = self._settings.revert_count + 1
         for rollup, vm in self._vms.items():
             self._write(rollup, {key: value for owner, key, value in changes if owner == rollup})
-            self._system.set(make_reverted_key(rollup), layout.read_head(vm.state).number)
+            self._system.set(make_reverted_key(rollup, count), layout.read_head(vm.state).number)
         self._set_clock(clock.value_ms, clock.is_stopped)
-        self._settings = self._settings._replace(revert_count=self._settings.revert_count + 1)
+        self._settings = self._settings._replace(revert_count=count)
 
     def _write(self, rollup: RollupId, writes: Mapping[str, StateValue | None]) -> None:
         """Write to a rollup, and update its size. No quota refuses a control."""

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from sequencer.protocol.codec import U64, decode, encode
+from sequencer.protocol.items.control import MAX_SECONDS
 from sequencer.protocol.primitives import Height, StateValue
 
 SETTINGS_KEY = "development/settings"
@@ -20,8 +21,8 @@ class Clock(NamedTuple):
     is_stopped: bool = False
 
     def read(self, time_ms: int) -> int:
-        """Return the clock's time in milliseconds at a time of the sequencer."""
-        return self.value_ms if self.is_stopped else self.value_ms + time_ms - self.set_ms
+        """Return the clock's time in milliseconds at a time of the sequencer. It ends at `MAX_SECONDS`."""
+        return min(self.value_ms + (0 if self.is_stopped else time_ms - self.set_ms), 1_000 * MAX_SECONDS)
 
 
 class Settings(NamedTuple):

@@ -3,7 +3,7 @@
     development/undo              the id of the newest snapshot, the log's number of chunks and its size
     development/undo/<n>          the n-th chunk of the log
     development/snapshot/<id>     a `Snapshot`
-    development/reverted/<id>     the number of a rollup's head after the latest revert
+    development/reverted/<id>/<n> the number of a rollup's head after the n-th revert, modulo `RECENT_REVERTS`
 
 The log is written only while a snapshot exists.
 """
@@ -24,6 +24,8 @@ from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 
 CHUNK_BYTES = 1_024
+RECENT_REVERTS = 64
+"""The number of reverts that a filter can follow between two polls."""
 _HEAD_KEY = "development/undo"
 
 Change = tuple[RollupId, str, StateValue | None]
@@ -46,9 +48,9 @@ class _Head(NamedTuple):
     size: U64 = 0
 
 
-def make_reverted_key(rollup: RollupId) -> str:
-    """Return the system key that holds the number of a rollup's head after the latest revert."""
-    return f"development/reverted/{rollup}"
+def make_reverted_key(rollup: RollupId, count: int) -> str:
+    """Return the system key that holds the number of a rollup's head after the `count`-th revert, if it is recent."""
+    return f"development/reverted/{rollup}/{count % RECENT_REVERTS}"
 
 
 class UndoLog:

@@ -57,8 +57,8 @@ class EvmBackend(Protocol):
     async def wait_for_automine(self, item_id: Digest) -> None:
         """Like `wait_until_mined`, for a new item if automatic mining on a development network will run it (A43)."""
 
-    def get_last_revert(self, rollup: RollupId) -> tuple[int, int]:
-        """Return the number of reverts up to the latest durable block, and the rollup's head after the last (A44)."""
+    def list_reverts(self, rollup: RollupId, seen: int | None) -> tuple[list[int], int]:
+        """Return the heads after the recent durable reverts but the first `seen`, and the number of reverts (A44)."""
 
     def get_pending_sequence(self, payer: Address) -> int:
         """Return the sequence number for the next item on a payer's first channel."""

@@ -46,12 +46,11 @@ class _RevertWatch:
 
     def __init__(self, chain: Chain) -> None:
         self._chain = chain
-        self._seen, _ = chain.backend.get_last_revert(chain.rollup.id)
+        _, self._seen = chain.backend.list_reverts(chain.rollup.id, None)
 
     def rewind(self, position: int) -> int:
-        count, head = self._chain.backend.get_last_revert(self._chain.rollup.id)
-        is_new, self._seen = count != self._seen, count
-        return min(position, head + 1) if is_new else position
+        heads, self._seen = self._chain.backend.list_reverts(self._chain.rollup.id, self._seen)
+        return min([position, *(head + 1 for head in heads)])
 
 
 class BlockCursor:

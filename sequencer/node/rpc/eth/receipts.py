@@ -20,7 +20,8 @@ async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) ->
     receipt = await queries.get_receipt(chain, params)
     if receipt is None or receipt["status"] == "0x1":
         return receipt
-    trace = await node.get_bundle_trace(params.hash)
+    item_id = receipt.get("bundleHash")  # The hash of a transaction without a chain id can name several items.
+    trace = await node.get_bundle_trace(item_id if isinstance(item_id, bytes) else params.hash)
     if trace.result is None or not trace.result.reason:
         return receipt
     reason = explain_abort(trace.result.reason)

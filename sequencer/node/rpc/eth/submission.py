@@ -101,13 +101,14 @@ async def get_bundle(node: RpcBackend, chain: Chain, params: api.HashParams) -> 
         return None
     await chain.backend.wait_until_stored()  # The client may next ask for the receipts or the new state.
     legs: list[api.LegReport] = []
+    rollups = trace.evm_bundle.rollups if trace.evm_bundle else ()
     for index, transaction in enumerate(trace.evm_bundle.transactions if trace.evm_bundle else ()):
         block_number = None
         outcome: api.LegOutcome = {"status": None, "gasUsed": None}
         if trace.evm_receipts:
             number, receipt = trace.evm_receipts[index]
             block_number, outcome = hex(number), describe_leg(index, receipt, next(iter(trace.failures), None))
-        chain_id = hex(transaction.chain_id or 0)
+        chain_id = hex(chain.genesis.get_rollup(rollups[index]).chain_id)
         legs.append({"chainId": chain_id, "hash": transaction.hash, "blockNumber": block_number, **outcome})
     return {
         "bundleHash": trace.bundle_id,
