@@ -9,16 +9,17 @@ from typing import Any, NamedTuple
 
 from eth_abi.abi import decode
 from eth_abi.exceptions import ABITypeError, DecodingError, ParseError
+from eth_abi.grammar import parse
 
 from sequencer.api.contracts import list_contracts, load_contract
 from sequencer.cli.common import CommandError, read_file
-from sequencer.cli.evm import MAX_ARTIFACT_BYTES, format_tuple
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.revert import decode_revert_reason
 
 DEFAULT_DIRECTORIES = (Path("out"), Path("artifacts"))
 """Where forge and Hardhat write their artifacts."""
+MAX_ARTIFACT_BYTES = 16 << 20
 MAX_SHOWN_BYTES = 68
 _INVALID_ARTIFACT = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
@@ -70,7 +71,11 @@ class AbiDecoder:
         """Return the reason in revert data, which may be `Error(string)`, `Panic(uint256)` or a custom error."""
         if (reason := decode_revert_reason(data)) is not None:
             return _format_value(reason, "string") if len(data) > 36 else f"a panic ({reason})"
-        return self._describe("error", data) or (f"the unknown error {format_bytes(data)}" if data else "no reason")
+        return self.describe_custom_error(data) or (f"the unknown error {format_bytes(data)}" if data else "no reason")
+
+    def describe_custom_error(self, data: bytes) -> str | None:
+        """Return an error such as `TooLate(deadline: 5)`, or None if it is unknown."""
+        return self._describe("error", data)
 
     def describe_log(self, topics: Sequence[bytes], data: bytes) -> str:
         """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`."""
@@ -109,6 +114,12 @@ def load_decoder(paths: Sequence[Path]) -> AbiDecoder:
     for name in list_contracts():
         decoder.add(load_contract(name).abi)
     return decoder
+
+
+def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
+    """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
+    types = (each["type"].replace("tuple", format_tuple(each.get("components", ()))) for each in parameters)
+    return f"({','.join(types)})"
 
 
 def format_bytes(data: bytes) -> str:
@@ -155,7 +166,11 @@ def _format_arguments(parameters: Sequence[_Parameter], values: Sequence[object]
 
 def _format_value(value: object, kind: str) -> str:
     if isinstance(value, tuple):
-        items = ", ".join(_format_value(each, kind.rpartition("[")[0] if kind.endswith("]") else "") for each in value)
+        if kind.endswith("]"):
+            kinds = [kind.rpartition("[")[0]] * len(value)
+        else:
+            kinds = [each.to_type_str() for each in parse(kind).components]
+        items = ", ".join(map(_format_value, value, kinds))
         return f"[{items}]" if kind.endswith("]") else f"({items})"
     if isinstance(value, bytes):
         return format_bytes(value)

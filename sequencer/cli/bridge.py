@@ -22,6 +22,7 @@ from sequencer.cli.common import (
     PassphraseFile,
     RpcUrl,
     find_devnet,
+    get_chosen_url,
     read_file,
     resolve_url,
 )
@@ -448,7 +449,7 @@ def _run(
 
     ready: dict[str, Any] = find_devnet()
     nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
-    is_devnet = bool(nodes) and url is None
+    is_devnet = bool(nodes) and get_chosen_url(url) is None
     genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)
     l1_url = l1_url or (ready.get("l1") or {}).get("rpc")
     if l1_url is None:

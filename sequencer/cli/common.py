@@ -22,7 +22,11 @@ DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 JsonFlag = Annotated[bool, Option("--json", help="Print JSON lines. The last line is the result.")]
 RpcUrl = Annotated[
     str | None,
-    Option("--rpc", metavar="URL", help=f"Node to use. Defaults to the latest devnet, or {DEFAULT_RPC_URL}."),
+    Option(
+        "--rpc",
+        metavar="URL",
+        help=f"Node to use. Defaults to $SEQUENCER_RPC, the latest devnet, or {DEFAULT_RPC_URL}.",
+    ),
 ]
 PassphraseFile = Annotated[
     Path | None, Option(metavar="FILE", help="File with the passphrase for key files. Overrides $SEQUENCER_PASSPHRASE.")
@@ -211,9 +215,14 @@ def find_devnet() -> dict[str, Any]:
     return read_published() or {}
 
 
+def get_chosen_url(url: str | None) -> str | None:
+    """Return the `--rpc` value or $SEQUENCER_RPC, or None if the user named no node."""
+    return url or os.environ.get("SEQUENCER_RPC") or None
+
+
 def resolve_url(url: str | None) -> str:
-    """Return the `--rpc` value, falling back to the user's latest devnet and then to the default URL."""
-    return str(url or find_devnet().get("rpc") or DEFAULT_RPC_URL)
+    """Return the `--rpc` value, falling back to $SEQUENCER_RPC, the user's latest devnet and the default URL."""
+    return str(get_chosen_url(url) or find_devnet().get("rpc") or DEFAULT_RPC_URL)
 
 
 def call_node(url: str | None, method: str, parameters: Mapping[str, object]) -> Any:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, TypeVar
 import typer
 from typer import Option
 
+from sequencer.cli.bundle_trace import escape
 from sequencer.cli.common import (
     CommandError,
     ExitCode,
@@ -24,10 +25,9 @@ from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
     from sequencer.sdk.client import Client
-    from sequencer.sdk.evm import Call, EvmClient, Outcome
+    from sequencer.sdk.evm import Call, EvmClient, LegResult, Outcome
 
 FAUCET_WEI = 100 * 10**18
-MAX_ARTIFACT_BYTES = 16 << 20
 EVM_OPTIONS = "Options for EVM rollups"
 _LEG_USAGE = "--leg ROLLUP (TO [SIG [ARGS]...] | --create CONTRACT [ARGS]...) [--value AMOUNT] [--nonce N]"
 _T = TypeVar("_T")
@@ -214,6 +214,7 @@ def _encode_call(signature: str, texts: Sequence[str]) -> bytes:
 def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
     """Return the bytecode of an artifact file or an included contract, followed by its constructor's arguments."""
     from sequencer.api.contracts import list_contracts, load_contract
+    from sequencer.cli.abi_decoder import MAX_ARTIFACT_BYTES
 
     if contract in list_contracts():
         abi, code, _ = load_contract(contract)
@@ -234,13 +235,9 @@ def _make_initcode(contract: str, texts: Sequence[str]) -> bytes:
 
 
 def _format_constructor(abi: Sequence[Mapping[str, Any]]) -> str:
+    from sequencer.cli.abi_decoder import format_tuple
+
     return format_tuple(next((entry["inputs"] for entry in abi if entry["type"] == "constructor"), ()))
-
-
-def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:
-    """Return the types of ABI parameters as in a signature, such as `(string,(uint8,bool)[])`."""
-    types = (each["type"].replace("tuple", format_tuple(each.get("components", ()))) for each in parameters)
-    return f"({','.join(types)})"
 
 
 def _run_and_print(
@@ -301,7 +298,7 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
     fields |= {name: text for name, text in (("reason", reason), ("id", bundle_hash)) if text} | encryption
     for index, (leg, call) in enumerate(zip(legs, calls, strict=False)):
         if not outcome.is_committed:
-            result_text = leg["error"] or "no effect"
+            result_text = _describe_failure(outcome.legs[index])
         elif "contract" in leg:
             result_text = f"created {leg['contract']}"
         else:
@@ -310,6 +307,16 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
             str(part) for part in (leg["rollup"], leg["hash"], f"{leg['gas_used']} gas", result_text) if part
         )
     print_result(fields)
+
+
+def _describe_failure(leg: LegResult) -> str:
+    """Describe a leg of an aborted bundle, with a custom error decoded if the project's artifacts define it."""
+    from sequencer.cli.abi_decoder import load_decoder
+
+    text = leg.error or "no effect"
+    if text.startswith("execution reverted: custom") and (error := load_decoder(()).describe_custom_error(leg.output)):
+        text = f"execution reverted with {error}"
+    return escape(text)
 
 
 def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: str | None) -> dict[str, str]:

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 import trio
+from typer import Exit
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.api.encoding import to_hex
-from sequencer.cli import bundle
+from sequencer.cli import bundle, evm
 from sequencer.cli.abi_decoder import load_decoder
 from sequencer.cli.common import CommandError
 from sequencer.protocol.ethereum.hashing import keccak
@@ -19,7 +20,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call
 from tests.integration.eth.conftest import NO_WAY, REVERTER, EthNode
 from tests.integration.eth.test_bundles import decide
-from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B
+from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, KEYS
 
 TOO_LATE = {"type": "error", "name": "TooLate", "inputs": [{"name": "deadline", "type": "uint256"}]}
 
@@ -68,6 +69,21 @@ async def test_tree_links_messages_across_chains_and_decodes_errors(
     await check([claim()], "Mailbox.take(", 'reverts with "Mailbox: no such message"')
 
 
+async def test_simulation_at_the_url_in_the_environment_decodes_a_known_custom_error(
+    node: EthNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    reverter = await node.deploy(REVERTER, CHAIN_B)
+    (tmp_path / "out").mkdir()
+    (tmp_path / "out" / "Sale.json").write_text(json.dumps({"abi": [TOO_LATE]}))
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("SEQUENCER_RPC", node.url)
+    for name, expected in (("TooLate", "reverted with TooLate(deadline: 5)"), ("Other", "custom error 0x")):
+        legs = evm.parse_legs(["--leg", "evm-b", to_hex(reverter), f"{name}(uint256)", "5"], KEYS[ALICE], None)
+        with pytest.raises(Exit):
+            await trio.to_thread.run_sync(evm.simulate_legs, None, legs, False)
+        assert expected in capsys.readouterr().out
+
+
 def test_errors_and_logs_are_decoded_or_left_in_hex() -> None:
     decoder = load_decoder([])
     inputs = [{"name": "key", "type": "string", "indexed": True}, {"name": "", "type": "bool[]"}]
@@ -79,6 +95,13 @@ def test_errors_and_logs_are_decoded_or_left_in_hex() -> None:
     topics, data = [keccak(b"Set(string,bool[])"), keccak(b"a")], encode_call("(bool[])", [True])
     assert decoder.describe_log(topics, data) == f"Set(key: {to_hex(topics[1])}, [true])"
     assert to_hex(topics[0]) in decoder.describe_log(topics[:1], data)
+
+
+def test_array_inside_a_struct_is_shown_in_brackets() -> None:
+    decoder = load_decoder([])
+    order = {"name": "order", "type": "tuple", "components": [{"type": "bool"}, {"type": "uint8[]"}]}
+    decoder.add([{"type": "error", "name": "Bad", "inputs": [order]}])
+    assert decoder.describe_error(encode_call("Bad((bool,uint8[]))", (True, [1, 2]))) == "Bad(order: (true, [1, 2]))"
 
 
 def test_named_path_without_an_abi_is_refused(tmp_path: Path) -> None:
