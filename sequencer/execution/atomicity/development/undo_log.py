@@ -11,7 +11,6 @@ The log is written only while a snapshot exists.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from io import BytesIO
 from typing import NamedTuple
 
 import msgpack
@@ -90,7 +89,9 @@ class UndoLog:
             self._write(key, None)
         self._length = snapshot.position
         self._save()
-        return snapshot.clock, list(msgpack.Unpacker(BytesIO(b"".join(chunks)), use_list=False))[::-1]
+        unpacker = msgpack.Unpacker(use_list=False, max_buffer_size=0)  # The state quota bounds the log.
+        unpacker.feed(b"".join(chunks))
+        return snapshot.clock, list(unpacker)[::-1]
 
     def _write(self, key: str, value: bytes | None) -> None:
         growth = measure_entry(key, value) - measure_entry(key, self._system.get(key))
