@@ -44,6 +44,7 @@ async def test_other_networks_refuse_controls_and_name_the_remedy(node: EthNode)
     for method in ("evm_snapshot", "anvil_mine", "hardhat_setBalance"):
         assert "only a development network" in (await node.fail(method))[1]
     assert await node.call("eth_accounts") == []
+    assert "nodes hold no keys" in (await node.fail("eth_sendTransaction", {}))[1]
 
 
 async def test_edits_are_readable_at_once_and_a_later_block_replays_on_them(devnet: EthNode) -> None:

@@ -65,6 +65,7 @@ async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> Non
         await check(method, logger, "latest")
     for method in ("eth_call", "eth_estimateGas", "eth_createAccessList"):
         await check(method, {"to": logger}, "latest")
+    await check("eth_fillTransaction", {"from": ALICE, "to": logger})
     await check("eth_simulateV1", {"blockStateCalls": [{"calls": [{"to": logger}]}]}, "latest")
     await check("eth_getStorageValues", {"0x" + logger.hex(): ["0x0"]}, "latest")
     await check("eth_getStorageAt", logger, "0x0", "latest")

@@ -253,7 +253,7 @@ async def test_unknown_ethereum_method_names_the_remedy(client: EvmClient) -> No
     with pytest.raises(ResponseError, match="/evm/<rollup name>"):
         await client.client.call("eth_chainId", [])
     with pytest.raises(ResponseError, match="sign locally"):
-        await client.request("evm-a", "eth_sendTransaction", {})
+        await client.request("evm-a", "eth_sendTransaction", {"from": "0x" + "11" * 20})
 
 
 @pytest.mark.slow

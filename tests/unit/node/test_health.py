@@ -17,9 +17,14 @@ from sequencer.testing.devnet.network import DevnetConfig, generate_network
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
 MEMBERSHIP = Membership(GENESIS.committee, 0, GENESIS.committee.validators)
 HEIGHTS = ("finalized_height", "executed_height", "certified_height", "checkpoint_height")
-HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted": False} | dict.fromkeys(
-    ("alarm", "inbox_halt_reason", "observer_reason", "key_mismatch", "executor", "sync_state", "clock_skew_ms")
-)
+HEALTHY = {
+    "role": "validator",
+    "peers": (1, 2),
+    "epoch": 0,
+    **dict.fromkeys(("is_behind", "is_halted", "has_stopped"), False),
+    **dict.fromkeys(("alarm", "inbox_halt_reason", "observer_reason", "key_mismatch")),
+    **dict.fromkeys(("executor", "sync_state", "clock_skew_ms")),
+}
 
 
 @pytest.mark.parametrize(
@@ -30,6 +35,7 @@ HEALTHY = {"role": "validator", "peers": (1, 2), "is_behind": False, "is_halted"
         ({"role": "full", "peers": ()}, {"no_peers"}),
         ({"role": "full", "peers": (1,), "is_behind": True}, {"catching_up"}),
         ({"alarm": "diverged"}, {"alarm"}),
+        ({"has_stopped": True}, {"last_epoch_ended"}),
         ({"inbox_halt_reason": "block 7 changed"}, {"l1_finality_violated"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
         ({"key_mismatch": "encryption.pem does not match"}, {"wrong_key"}),

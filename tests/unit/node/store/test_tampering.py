@@ -64,7 +64,7 @@ def test_altered_index_is_reported_and_rebuilt_once(tmp_path: Path, statement: s
     for counters in ({"index_altered": 1}, {}):
         with closing(open_store(home)) as store:
             assert store.get_statistics().counters == counters
-            assert store.reader.get_transaction(RESULT.item_id) == (1, RESULT, 1)
+            assert store.reader.get_transaction(RESULT.item_id) == (2, RESULT, 2)
             assert list(store.load().blocks) == ChainBuilder().grow(2)
 
 
