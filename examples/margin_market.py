@@ -145,7 +145,7 @@ class MarginClient:
     ) -> list[Outcome]:
         """Set the price, and send further liquidations until no account is below 120% cover.
 
-        `time` is the Unix time of the observation, and defaults to that of the home chain's latest block. `gas` limits
+        `time` is the Unix time of the observation, and defaults to the current time of the home chain. `gas` limits
         each bundle's leg on the home chain. Returns the outcome of each bundle.
 
         Raises:
@@ -155,7 +155,10 @@ class MarginClient:
         market = self.market
         if time is None:
             block = await self.evm.request(market.home_chain, "eth_getBlockByNumber", "latest", False)
-            time = int(block["timestamp"], 16)
+            # An idle development chain has no recent block. One second allows for the validators' clocks.
+            call = {"data": "0x425f5260205ff3"}  # This creation code returns the timestamp of its block.
+            upcoming = await self.evm.request(market.home_chain, "eth_call", call, "pending")
+            time = max(int(block["timestamp"], 16), int(upcoming, 16) - 1)
         outcomes = [await self.evm.send_bundle(market.make_price_update(price, time, key=key, gas=gas))]
         while await self.evm.read(market.home_chain, market.address, "needsLiquidation()(bool)"):
             outcomes.append(await self.evm.send_bundle(market.make_liquidation(key=key, gas=gas)))
