@@ -63,12 +63,6 @@ class EvmMineParams(StrictStruct, frozen=True):
     options: MineOptions | None = None
 
 
-class AddressParams(StrictStruct, frozen=True):
-    """An account."""
-
-    address: Address
-
-
 class NumberParams(StrictStruct, frozen=True):
     """An account's new balance in wei, or its new nonce."""
 

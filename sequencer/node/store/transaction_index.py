@@ -25,7 +25,7 @@ _PREFIX_BYTES = 16
 
 
 class Stage(enum.IntEnum):
-    """The progress of one copy of an item. A lookup finds the first copy in the highest stage."""
+    """The progress of one copy of an item. A lookup finds the latest decision, or else the highest stage."""
 
     INADMISSIBLE = 0
     PENDING = 1

@@ -115,7 +115,10 @@ def compute_evm_bundle_id(transaction_hashes: Sequence[bytes]) -> Digest:
 
 
 def peek_evm_bundle_id(item: bytes) -> Digest:
-    """Return an item's id without decoding its transactions. Raise `DecodeError` if the framing is malformed."""
+    """Return an item's id without decoding its transactions. Raise `DecodeError` if the framing is malformed.
+
+    The result is wrong for a transaction without a chain id (A43), which cannot be a plaintext.
+    """
     wire = decode(item, EvmItem, "item")
     hashes = list(map(keccak, wire.transactions))
     return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]

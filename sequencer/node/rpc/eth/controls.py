@@ -40,7 +40,10 @@ class Controls:
         return read_settings(self._node.get_executed_state().get_system_value)
 
     async def _apply(self, chain: Chain, control: Control) -> bool:
-        """Order a control after the transactions that this node has accepted. Return false if a snapshot is unknown."""
+        """Order a control after the transactions that this node has accepted, and retry until it commits.
+
+        Return false instead for a revert to an unknown snapshot, and for a new snapshot that needs another id.
+        """
         async with self._lock:
             await chain.backend.wait_until_mined()
             while (result := await self._try(chain, control)) is None or result.status is not Status.COMMIT:

@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 from msgspec import Struct
 
 from sequencer.api import ethereum_controls as api
-from sequencer.api.ethereum import TransactionParams
+from sequencer.api.ethereum import AddressParams, TransactionParams
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.eth import wallet
 from sequencer.node.rpc.eth.chain import Chain
@@ -24,8 +24,8 @@ def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> lis
         ("setNonce", api.NumberParams, controls.set_nonce),
         ("setCode", api.CodeParams, controls.set_code),
         ("setStorageAt", api.SlotParams, controls.set_storage),
-        ("impersonateAccount", api.AddressParams, accounts.impersonate),
-        ("stopImpersonatingAccount", api.AddressParams, accounts.stop_impersonating),
+        ("impersonateAccount", AddressParams, accounts.impersonate),
+        ("stopImpersonatingAccount", AddressParams, accounts.stop_impersonating),
         ("autoImpersonateAccount", api.SwitchParams, accounts.impersonate_all),
         ("mine", api.MineParams, controls.mine),
         ("getAutomine", NoParams, controls.get_automine),

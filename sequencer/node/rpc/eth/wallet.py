@@ -49,13 +49,13 @@ class Wallet:
         self._lock = trio.Lock()
         """Held from choosing a nonce until the transaction is mined, so that the next estimate sees its effects."""
 
-    async def impersonate(self, chain: Chain, params: api.AddressParams) -> None:
+    async def impersonate(self, chain: Chain, params: eth.AddressParams) -> None:
         _check_impersonation(chain)
         if len(self._impersonated) >= MAX_IMPERSONATED:
             raise make_error("too many impersonated accounts; use anvil_autoImpersonateAccount")
         self._impersonated.add(params.address)
 
-    async def stop_impersonating(self, chain: Chain, params: api.AddressParams) -> None:
+    async def stop_impersonating(self, chain: Chain, params: eth.AddressParams) -> None:
         self._impersonated.discard(params.address)
 
     async def impersonate_all(self, chain: Chain, params: api.SwitchParams) -> None:
