@@ -22,7 +22,8 @@ COMPILE = "process.stdout.write(require('solc').compile(fs.readFileSync(0, 'utf8
 
 def build_artifacts() -> dict[str, str]:
     """Return the text of each deployable contract's artifact by file name."""
-    sources = {path.name: {"content": path.read_text()} for path in sorted(SOURCES.glob("*.sol"))}
+    paths = sorted(SOURCES.rglob("*.sol"))
+    sources = {path.relative_to(SOURCES).as_posix(): {"content": path.read_text()} for path in paths}
     request = json.dumps({"language": "Solidity", "sources": sources, "settings": SETTINGS})
     output = json.loads(subprocess.check_output(["node", "-e", COMPILE], input=request, cwd=ROOT, text=True))
     if errors := [error["formattedMessage"] for error in output.get("errors", ()) if error["severity"] == "error"]:

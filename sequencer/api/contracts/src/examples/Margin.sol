@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {MAILBOX} from "./IMailbox.sol";
-import {Token} from "./Token.sol";
+import {MAILBOX} from "../IMailbox.sol";
+import {Token} from "../Token.sol";
 
 /// @notice Lends a token on one rollup, the home chain, against collateral on up to four rollups.
 /// The instance on the home chain records all positions and the price. The instance on each collateral chain holds that

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {Token} from "./Token.sol";
+import {Token} from "../Token.sol";
 
 /// @notice A constant-product pool with a fee of 0.3 %, for examples and tests.
 /// Its reserves are its token balances, so a transfer adds liquidity. Liquidity cannot be withdrawn, and tokens with
