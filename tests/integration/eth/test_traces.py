@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.rpc.eth.debug_traces import TRACERS
-from sequencer.node.rpc.eth.tracing import NOT_RUN, UNDONE, Recorder
+from sequencer.node.rpc.eth.tracing.debug_traces import TRACERS
+from sequencer.node.rpc.eth.tracing.recorder import NOT_RUN, UNDONE, Recorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call

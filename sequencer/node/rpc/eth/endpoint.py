@@ -17,30 +17,17 @@ from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
-from sequencer.node.rpc.eth import (
-    access_lists,
-    address_search,
-    block_simulation,
-    calls,
-    debug_traces,
-    fees,
-    logs,
-    otterscan,
-    parity_traces,
-    queries,
-    receipts,
-    simulation,
-    submission,
-    txpool,
-)
+from sequencer.node.rpc.eth import fees, logs, queries, receipts, submission, txpool
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.completion import fill_transaction
-from sequencer.node.rpc.eth.controls import CLIENT_VERSION, Controls
-from sequencer.node.rpc.eth.development import list_development_methods
+from sequencer.node.rpc.eth.development.controls import CLIENT_VERSION, Controls
+from sequencer.node.rpc.eth.development.methods import list_development_methods
+from sequencer.node.rpc.eth.development.wallet import Wallet
 from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.wallet import Wallet
+from sequencer.node.rpc.eth.simulation import access_lists, blocks, bundles, calls
+from sequencer.node.rpc.eth.simulation.completion import fill_transaction
+from sequencer.node.rpc.eth.tracing import address_search, debug_traces, otterscan, parity_traces
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.hashing import keccak
 
@@ -95,7 +82,7 @@ class Endpoint:
             ("eth_fillTransaction", api.TransactionParams, partial(fill_transaction, slots)),
             ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
             ("eth_createAccessList", api.CallParams, partial(access_lists.create_access_list, slots)),
-            ("eth_simulateV1", api.SimulateParams, partial(block_simulation.simulate_blocks, slots)),
+            ("eth_simulateV1", api.SimulateParams, partial(blocks.simulate_blocks, slots)),
             ("eth_sendRawTransactionSync", api.SyncSendParams, partial(receipts.send_and_wait, node)),
             ("eth_sendRawTransaction", api.DataParams, partial(submission.send_transaction, node)),
             ("eth_sendRawTransactionConditional", api.ConditionalParams, partial(submission.send_conditional, node)),
@@ -150,7 +137,7 @@ class Endpoint:
         network_methods: list[tuple[Method[Any, Any], _Function]] = [
             (NETWORK_ID, partial(_get_constant, node.genesis.chain_id)),
             (SEND_RAW_BUNDLE, partial(submission.send_bundle, node)),
-            (SIMULATE_RAW_BUNDLE, partial(simulation.simulate_bundle, slots)),
+            (SIMULATE_RAW_BUNDLE, partial(bundles.simulate_bundle, slots)),
             (GET_RAW_BUNDLE, partial(submission.get_bundle, node)),
         ]
         self.network_handlers = {each.name: Handler(each, partial(self._run, run)) for each, run in network_methods}

@@ -15,9 +15,9 @@ from msgspec import Raw
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId
-from sequencer.node.rpc.eth.calls import CallState
 from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_state_error
 from sequencer.node.rpc.eth.scheduling import run_sliced
+from sequencer.node.rpc.eth.simulation.calls import CallState
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.transaction import Transaction

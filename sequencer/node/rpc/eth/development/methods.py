@@ -10,9 +10,9 @@ from msgspec import Struct
 from sequencer.api import ethereum_controls as api
 from sequencer.api.ethereum import AddressParams, TransactionParams
 from sequencer.api.methods import NoParams
-from sequencer.node.rpc.eth import wallet
 from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.controls import Controls, get_metadata
+from sequencer.node.rpc.eth.development import wallet
+from sequencer.node.rpc.eth.development.controls import Controls, get_metadata
 
 _Method: TypeAlias = tuple[str, type[Struct], Callable[[Chain, Any], Awaitable[object]]]
 

@@ -14,9 +14,9 @@ from sequencer.api.errors import RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
-from sequencer.node.rpc.eth.otterscan import Frame, format_dated_receipt, list_frames, make_frame_tracer
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.tracing import Recorder, encode, require_block
+from sequencer.node.rpc.eth.tracing.otterscan import Frame, format_dated_receipt, list_frames, make_frame_tracer
+from sequencer.node.rpc.eth.tracing.recorder import Recorder, encode, require_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account, read_account

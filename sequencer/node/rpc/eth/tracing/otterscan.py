@@ -15,7 +15,7 @@ from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.tracing import Recorder, TransactionTrace, encode
+from sequencer.node.rpc.eth.tracing.recorder import Recorder, TransactionTrace, encode
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.vm.evm.execution import Tracer

@@ -17,8 +17,8 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.completion import complete_call
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.simulation.completion import complete_call
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import transaction as transactions
 from sequencer.protocol.ethereum.hashing import keccak
