@@ -12,12 +12,13 @@ use revm::context::{BlockEnv, TxEnv};
 use revm::database_interface::WrapDatabaseRef;
 use revm::handler::{EthFrame, EthPrecompiles, Handler, MainnetContext, instructions::EthInstructions};
 use revm::interpreter::interpreter::EthInterpreter;
-use revm::primitives::{B256, U256, hardfork::SpecId};
+use revm::primitives::{B256, Log, U256, hardfork::SpecId};
 use revm_inspectors::tracing::DebugInspector;
 
+use crate::chains::Chains;
 use crate::frames::PausingHandler;
 use crate::host::{Host, Suspension};
-use crate::messages::{self, Request, Response};
+use crate::messages::{self, CalledChain, Request, Response};
 use crate::precompiles::Precompiles;
 use crate::state::{State, list_changes};
 use crate::tracing::{Meter, Tracer};
@@ -29,8 +30,7 @@ pub type Evm<'a> =
 
 /// The body of the coroutine. It returns the encoded response, or why the request is invalid.
 pub fn execute(request: Request, yielder: &Yielder<Vec<u8>, Suspension>) -> Result<Vec<u8>, String> {
-    let trace_bytes = request.tracer.as_ref().map_or(usize::MAX, |tracer| tracer.max_bytes);
-    let host = Host::new(yielder, request.transaction.gas, request.gas_per_slice, trace_bytes);
+    let host = Host::new(yielder, &request);
     let response = run(request, &host).map_err(|error| error.to_string())?;
     rmp_serde::to_vec(&response).map_err(|error| error.to_string())
 }
@@ -46,19 +46,18 @@ fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Err
     context.cfg.tx_gas_limit_cap = Some(u64::MAX);
     context.block = convert_block(&request.block);
     context.tx = convert_transaction(request.transaction, request.block.chain_id)?;
-    for (address, slot, value) in request.transient {
-        context.journaled_state.transient_storage.insert_value(address, slot.into(), value.into());
-    }
+    let chains = Chains::new(host, &mut context, request.crossing_rules, request.transient);
 
     let is_traced = request.tracer.is_some();
     let mut tracer = Tracer::new(request.tracer.as_ref())?;
     let inspectors = (tracer.make_meter(host), tracer.inspector);
     let precompiles = Precompiles(EthPrecompiles::new(fork));
     let mut evm = Evm::new_with_inspector(context, inspectors, Instructions::new_mainnet_with_spec(fork), precompiles);
-    let result = PausingHandler { host, is_traced }.run(&mut evm)?;
+    let mut handler = PausingHandler { host, chains, is_traced };
+    let result = handler.run(&mut evm)?;
     let outcome = ResultAndState::new(result, evm.ctx.journaled_state.inner.finalize());
 
-    let mut response = describe(&outcome);
+    let mut response = describe(&outcome, handler.chains.finish(outcome.result.is_success()));
     if is_traced {
         tracer.inspector = evm.inspector.1;
         response.trace = tracer.finish(State(host), evm.ctx.tx, evm.ctx.block, outcome)?.into();
@@ -66,7 +65,11 @@ fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Err
     Ok(response)
 }
 
-fn convert_block(block: &messages::Block) -> BlockEnv {
+pub fn convert_logs(logs: &[Log]) -> Vec<messages::Log> {
+    logs.iter().map(|log| (log.address, log.topics().to_vec(), log.data.data.clone())).collect()
+}
+
+pub fn convert_block(block: &messages::Block) -> BlockEnv {
     BlockEnv {
         number: U256::from(block.number),
         beneficiary: block.coinbase,
@@ -104,7 +107,7 @@ fn convert_transaction(transaction: messages::Transaction, chain_id: u64) -> Res
     })
 }
 
-fn describe(ResultAndState { result, state }: &ResultAndState) -> Response {
+fn describe(ResultAndState { result, state }: &ResultAndState, called: Vec<CalledChain>) -> Response {
     Response {
         error: match result {
             ExecutionResult::Success { .. } => None,
@@ -115,12 +118,11 @@ fn describe(ResultAndState { result, state }: &ResultAndState) -> Response {
         gas_spent: result.gas().total_gas_spent(),
         gas_used: result.tx_gas_used(),
         logs: match result {
-            ExecutionResult::Success { logs, .. } => {
-                logs.iter().map(|log| (log.address, log.topics().to_vec(), log.data.data.clone())).collect()
-            }
+            ExecutionResult::Success { logs, .. } => convert_logs(logs),
             _ => Vec::new(),
         },
         changes: list_changes(state),
+        called,
         trace: revm::primitives::Bytes::new(),
     }
 }

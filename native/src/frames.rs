@@ -5,8 +5,9 @@ use std::convert::Infallible;
 use revm::context::result::{EVMError, HaltReason};
 use revm::handler::{EthFrame, EvmTr, FrameInitOrResult, FrameResult, Handler, ItemOrResult};
 use revm::inspector::InspectorEvmTr;
-use revm::interpreter::{interpreter_action::FrameInit, interpreter_types::LoopControl};
+use revm::interpreter::{FrameInput, interpreter_action::FrameInit, interpreter_types::LoopControl};
 
+use crate::chains::Chains;
 use crate::execution::Evm;
 use crate::host::Host;
 
@@ -14,6 +15,7 @@ type Error = EVMError<Infallible>;
 
 pub struct PausingHandler<'a> {
     pub host: &'a Host<'a>,
+    pub chains: Chains<'a>,
     /// A traced transaction takes revm's slower path, on which `Tracer` pauses it.
     pub is_traced: bool,
 }
@@ -63,18 +65,21 @@ impl<'a> Handler for PausingHandler<'a> {
             return Ok(result);
         }
         let gas_of_callers = &self.host.gas_of_callers;
-        let mut outer_totals = Vec::new();
+        let mut callers = Vec::new();
         loop {
             let finished = match self.run_frame(evm)? {
                 ItemOrResult::Result(result) => Some(result),
-                ItemOrResult::Item(init) => {
+                ItemOrResult::Item(mut init) => {
                     let kept = evm.frame_stack.get().interpreter.gas.remaining();
-                    outer_totals.push(gas_of_callers.replace(gas_of_callers.get() + kept));
+                    let call =
+                        if let FrameInput::Call(call) = &mut init.frame_input { Some(&mut **call) } else { None };
+                    callers.push((gas_of_callers.replace(gas_of_callers.get() + kept), self.chains.enter(evm, call)));
                     self.open_frame(evm, init)?
                 }
             };
             if let Some(result) = finished {
-                let Some(total) = outer_totals.pop() else { return Ok(result) };
+                let Some((total, caller)) = callers.pop() else { return Ok(result) };
+                self.chains.leave(&mut evm.ctx, caller, result.instruction_result().is_ok());
                 gas_of_callers.set(total);
                 evm.frame_return_result(result)?;
             }

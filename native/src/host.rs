@@ -8,16 +8,20 @@ use std::{collections::BTreeMap, sync::mpsc, thread};
 use corosensei::Yielder;
 use revm::primitives::{Address, B256};
 
+use crate::messages::Request;
+
 pub enum Query {
     Account(Address),
     Code(B256),
     Storage(Address, B256),
     BlockHash(u64),
+    /// The block and the origin that a call to the chain with this id sees.
+    Chain(u64),
 }
 
 pub enum Suspension {
-    /// The coroutine resumes with the answer.
-    Read(Query),
+    /// A query about the chain with this id. The coroutine resumes with the answer.
+    Read(u64, Query),
     /// The slice is used up.
     Pause,
     /// Another thread is working. The receiver disconnects when it has finished.
@@ -29,29 +33,32 @@ pub enum Suspension {
 pub struct Host<'a> {
     yielder: &'a Yielder<Vec<u8>, Suspension>,
     gas_per_slice: u64,
+    /// The chain of the running frame.
+    pub chain_id: Cell<u64>,
     /// The gas that the callers of the running frame have kept for themselves.
     pub gas_of_callers: Cell<u64>,
     /// The slice ends when all frames together have less gas than this.
     slice_end: Cell<u64>,
     trace_bytes_left: Cell<usize>,
     /// revm does not cache these, and a read takes far longer than the 20 gas of BLOCKHASH pay for.
-    pub block_hashes: RefCell<BTreeMap<u64, B256>>,
+    pub block_hashes: RefCell<BTreeMap<(u64, u64), B256>>,
 }
 
 impl<'a> Host<'a> {
-    pub fn new(yielder: &'a Yielder<Vec<u8>, Suspension>, gas: u64, gas_per_slice: u64, trace_bytes: usize) -> Self {
+    pub fn new(yielder: &'a Yielder<Vec<u8>, Suspension>, request: &Request) -> Self {
         Self {
             yielder,
-            gas_per_slice,
+            gas_per_slice: request.gas_per_slice,
+            chain_id: Cell::new(request.block.chain_id),
             gas_of_callers: Cell::new(0),
-            slice_end: Cell::new(gas.saturating_sub(gas_per_slice)),
-            trace_bytes_left: Cell::new(trace_bytes),
+            slice_end: Cell::new(request.transaction.gas.saturating_sub(request.gas_per_slice)),
+            trace_bytes_left: Cell::new(request.tracer.as_ref().map_or(usize::MAX, |tracer| tracer.max_bytes)),
             block_hashes: RefCell::default(),
         }
     }
 
     pub fn read(&self, query: Query) -> Vec<u8> {
-        self.yielder.suspend(Suspension::Read(query))
+        self.yielder.suspend(Suspension::Read(self.chain_id.get(), query))
     }
 
     /// Pause if the slice is used up, given the running frame's gas. Return the gas below which to call this again.

@@ -3,6 +3,7 @@
 //! The engine turns one transaction and a readable state into a result and a list of changes. It knows nothing about
 //! bundles, admission or how the state is stored. Each transaction runs on a coroutine, so that it can pause.
 
+mod chains;
 mod execution;
 mod frames;
 mod host;

@@ -11,10 +11,22 @@ pub struct Request {
     pub fork: String,
     pub block: Block,
     pub transaction: Transaction,
-    /// The initial transient storage, as address, slot and value.
+    pub crossing_rules: CrossingRules,
+    /// The initial transient storage of every chain, as address, slot and value.
     pub transient: Vec<(Address, B256, B256)>,
     pub gas_per_slice: u64,
     pub tracer: Option<TracerOptions>,
+}
+
+pub type Log = (Address, Vec<B256>, Bytes);
+
+/// A call from the contract `caller` to the address `switch` crosses to another chain.
+#[derive(Clone, Copy, Deserialize)]
+pub struct CrossingRules {
+    pub caller: Address,
+    pub switch: Address,
+    /// The price of the first crossing to a chain that is not static.
+    pub first_write_gas: u64,
 }
 
 #[derive(Deserialize)]
@@ -69,11 +81,20 @@ pub struct Response {
     /// The gas before refunds and before the calldata floor of EIP-7623.
     pub gas_spent: u64,
     pub gas_used: u64,
-    pub logs: Vec<(Address, Vec<B256>, Bytes)>,
+    pub logs: Vec<Log>,
     /// Sorted by address.
     pub changes: Vec<AccountChange>,
+    /// The other chains that the transaction has called, sorted by id.
+    pub called: Vec<CalledChain>,
     /// JSON, or empty if the request had no tracer.
     pub trace: Bytes,
+}
+
+#[derive(Serialize)]
+pub struct CalledChain {
+    pub chain_id: u64,
+    pub logs: Vec<Log>,
+    pub changes: Vec<AccountChange>,
 }
 
 #[derive(Serialize)]

@@ -47,7 +47,7 @@ impl Run {
         let mut answer = Vec::new();
         while self.wait_for_worker(state.py(), wait_seconds) {
             match task.resume(std::mem::take(&mut answer)) {
-                CoroutineResult::Yield(Suspension::Read(query)) => answer = read(state, &query)?,
+                CoroutineResult::Yield(Suspension::Read(chain_id, query)) => answer = read(state, chain_id, &query)?,
                 CoroutineResult::Yield(Suspension::Wait(worker)) => self.worker = Some(worker),
                 CoroutineResult::Yield(Suspension::Pause) => break,
                 CoroutineResult::Yield(Suspension::TraceTooLarge) => return Err(PyOverflowError::new_err("trace")),
@@ -77,15 +77,16 @@ impl Run {
     }
 }
 
-fn read(state: &Bound<'_, PyAny>, query: &Query) -> PyResult<Vec<u8>> {
+fn read(state: &Bound<'_, PyAny>, chain_id: u64, query: &Query) -> PyResult<Vec<u8>> {
     let py = state.py();
     let answer = match query {
-        Query::Account(address) => state.call_method1(intern!(py, "read_account"), (address.as_slice(),)),
-        Query::Code(hash) => state.call_method1(intern!(py, "read_code"), (hash.as_slice(),)),
+        Query::Account(address) => state.call_method1(intern!(py, "read_account"), (chain_id, address.as_slice())),
+        Query::Code(hash) => state.call_method1(intern!(py, "read_code"), (chain_id, hash.as_slice())),
         Query::Storage(address, slot) => {
-            state.call_method1(intern!(py, "read_storage"), (address.as_slice(), slot.as_slice()))
+            state.call_method1(intern!(py, "read_storage"), (chain_id, address.as_slice(), slot.as_slice()))
         }
-        Query::BlockHash(number) => state.call_method1(intern!(py, "read_block_hash"), (number,)),
+        Query::BlockHash(number) => state.call_method1(intern!(py, "read_block_hash"), (chain_id, number)),
+        Query::Chain(other) => state.call_method1(intern!(py, "open_chain"), (other,)),
     }?;
     Ok(answer.extract::<&[u8]>()?.to_vec())
 }

@@ -75,7 +75,7 @@ impl DatabaseRef for State<'_> {
 
     fn block_hash_ref(&self, number: u64) -> Result<B256, Infallible> {
         let read = || B256::left_padding_from(&self.0.read(Query::BlockHash(number)));
-        Ok(*self.0.block_hashes.borrow_mut().entry(number).or_insert_with(read))
+        Ok(*self.0.block_hashes.borrow_mut().entry((self.0.chain_id.get(), number)).or_insert_with(read))
     }
 }
 

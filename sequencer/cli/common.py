@@ -47,8 +47,9 @@ Rollups = Annotated[
     str | None,
     Option(
         metavar="LIST",
-        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES] entries "
+        help="Comma-separated NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N] entries "
         "(default alpha,beta,gamma,evm-a:evm,evm-b:evm). "
+        "EVM rollups of one call group can call each other; the default is 1, and 0 means none. "
         "VM is evm, transfer, amm, key_value or data (opaque entries that are ordered but not executed). "
         "The VM anvil runs Foundry's anvil on each executor. "
         "The VM can also be the name of an installed plug-in. "

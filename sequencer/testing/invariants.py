@@ -17,7 +17,7 @@ Invariant = Literal["agreement", "durability", "atomicity", "conservation", "pro
 State = dict[str, str]
 """State entries in their JSON-RPC form."""
 ETHER, WEI_PER_GWEI = "eth", 10**9
-WITHDRAWALS_ADDRESS = f"{0xB0D3:040x}"
+WITHDRAWALS_ADDRESS = f"{0xB0D6:040x}"
 """The contract that holds the withdrawn ether of an EVM rollup. Its slot for a payee has the total in wei (B6)."""
 
 

@@ -1,4 +1,4 @@
-"""Admission, outcomes, gas budgets, base fees and blocks on embedded EVM rollups (evm.md, A31-A34 and A42).
+"""Admission, outcomes, gas budgets, base fees and blocks on embedded EVM rollups (evm.md).
 
 The EVM itself is specified by ethereum/execution-specs. This module therefore runs only transfers to accounts without
 code, unless a subclass of `EvmRollup` describes what some code does.
@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from hashlib import sha256
+from itertools import permutations
 from typing import NamedTuple
 
 import rlp
@@ -23,6 +24,7 @@ from sequencer_spec.ethereum import (
     Transaction,
     is_delegation,
 )
+from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.quotas import SYSTEM, Quotas, measure_change
@@ -125,12 +127,14 @@ class Execution(NamedTuple):
     """The gas before refunds, but at least the minimum gas."""
     gas_used: int
     """The gas that the sender has paid for."""
+    changed_chains: tuple[int, ...]
+    """The other chains that the leg has changed, in ascending order."""
 
 
 class Receipt(NamedTuple):
     """A transaction in a block, with the gas that its sender paid for."""
 
-    transaction: Transaction
+    raw: bytes
     is_success: bool
     gas_used: int
 
@@ -150,6 +154,8 @@ class EvmRollup:
         self.name, self.chain_id, self.parameters = rollup.name, rollup.chain_id, genesis.parameters
         self.state: dict[str, StateValue] = dict(rollup.state)
         self.included: list[Receipt] = []
+        self.call_group: dict[int, EvmRollup] = {}
+        """The other rollups that this one can call, by chain id (A45)."""
         self.gas_limit = 2 * (self.parameters.evm_gas_burst + self.parameters.evm_max_item_gas)
         self.gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS * (genesis.l1 is not None)
         self.has_deposits = False
@@ -195,6 +201,7 @@ class EvmRollup:
         refund = sum(self._delegate(each) for each in leg.authorizations)
         is_precompile = int.from_bytes(leg.to) in PRECOMPILES
         has_code = not leg.to or is_precompile or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH
+        others = {chain_id: dict(each.state) for chain_id, each in sorted(self.call_group.items())}
         failure, gas = self.run_code(leg, leg.gas - leg.intrinsic_gas) if has_code else ("", 0)
         spent = leg.intrinsic_gas + gas
         used = max(spent - min(refund, spent // 5), leg.floor_gas)
@@ -202,7 +209,8 @@ class EvmRollup:
         if not failure:
             self.credit(leg.sender, -leg.value)
             self.credit(leg.to, leg.value)
-        return Execution(failure, max(spent, leg.floor_gas), used)
+        changed = tuple(chain_id for chain_id, state in others.items() if self.call_group[chain_id].state != state)
+        return Execution(failure, max(spent, leg.floor_gas), used, changed)
 
     def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
         """Run code that earns no refund with this much gas. Return its failure, if any, and the gas that it spent."""
@@ -247,14 +255,14 @@ class EvmRollup:
         if not included and not has_deposits and timestamp < self.head.timestamp + 2:
             return None
         receipts, gas_used = [], 0
-        for leg, is_success, gas in included:
+        for raw, is_success, gas in included:
             gas_used += gas
-            prefix = bytes([leg.type]) if leg.type else b""
+            prefix = raw[:1] if raw[0] < 0x80 else b""
             receipts.append(prefix + rlp.encode([int(is_success), gas_used, bytes(256), []]))
         excess = compute_excess(self.head, gas_used, timestamp, self.parameters)
         header = Header(
             parent_hash=self.head.hash,
-            transactions_root=compute_trie_root(each.transaction.raw for each in included),
+            transactions_root=compute_trie_root(each.raw for each in included),
             receipts_root=compute_trie_root(receipts),
             number=self.head.number + 1,
             gas_used=gas_used,
@@ -288,6 +296,9 @@ class EvmNetwork:
         self.committee, self.accounts = genesis.committee, FeeAccounts(genesis)
         self.rollups = {each.id: rollup_type(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
         self.rollups_by_chain = {each.chain_id: each for each in self.rollups.values()}
+        for one, other in permutations(genesis.rollups, 2):
+            if one.call_group == other.call_group != 0:
+                self.rollups[one.id].call_group[other.chain_id] = self.rollups[other.id]
         self.system = {f"gas/{key}/{name}": 0 for key in (ENCRYPTED_BUDGET, *self.rollups) for name in ("debt", "time")}
         self.quotas = Quotas(genesis)
 
@@ -327,7 +338,7 @@ class EvmNetwork:
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
         if refusal := self._check_admission(item, legs, time_ms, origin):
             return Status.INADMISSIBLE, refusal.value
-        before = {key: dict(self.rollups[key].state) for key in item.rollups}
+        before = {key: dict(rollup.state) for key, rollup in self.rollups.items()}
         executions: list[Execution] = []
         reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, executions)
         is_full = not all(self.quotas.has_room(key, old, self._list_writes(key, old)) for key, old in before.items())
@@ -345,7 +356,10 @@ class EvmNetwork:
                 rollup.credit(leg.sender, 0, nonces=1)
                 rollup.pay(leg, gas)
         for index, (rollup, leg) in enumerate(legs):
-            rollup.included.append(Receipt(leg, not reason, paid[index]))
+            rollup.included.append(Receipt(leg.raw, not reason, paid[index]))
+            for chain_id in () if reason else executions[index].changed_chains:
+                raw = encode_system_transaction(chain_id, rollup.chain_id, keccak(leg.raw))
+                self.rollups_by_chain[chain_id].included.append(Receipt(raw, True, 0))
             self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else item.rollups[index], spent[index], time_ms)
         for key, state in before.items():
             self._record_growth(key, state)

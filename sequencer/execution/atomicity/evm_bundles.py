@@ -7,6 +7,7 @@ in slices. Its writes are tentative until the last slice, and no journal may be 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from sequencer.execution.atomicity import gas_budget
@@ -15,6 +16,7 @@ from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, Executi
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
+from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, get_impersonated_sender
@@ -24,9 +26,9 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.executed import Decision
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
+from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Sliced
 from sequencer.vm.evm.mailbox import Mailbox
-from sequencer.vm.evm.vm import EvmVM
+from sequencer.vm.evm.vm import ChainFinder, EvmVM
 from sequencer.vm.interface import VM, BlockContext, LegFailure
 
 _SUMMARIES = {
@@ -58,6 +60,7 @@ class EvmRunner:
         self.block = block
         self.system = system
         self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
+        self._chains = {vm.rollup.chain_id: vm for vm in self.vms.values()}
         self.is_suspended = False
         """Whether the block has a test control, and so admits no Ethereum transaction (A44)."""
 
@@ -129,7 +132,8 @@ class EvmRunner:
         """
         checkpoints = {self.vms[rollup]: self.vms[rollup].checkpoint() for rollup in bundle.rollups}
         executions: list[Execution] = []
-        failure = self._check_conditions(bundle) or (yield from self._run_legs(bundle, executions))
+        find_chain = partial(self._join, checkpoints)
+        failure = self._check_conditions(bundle) or (yield from self._run_legs(bundle, executions, find_chain))
         growth = _measure_growth(checkpoints)
         outcome = self._find_outcome(failure, growth)
         spent = [each.gas_spent for each in executions]
@@ -154,9 +158,28 @@ class EvmRunner:
             execution = executions[index] if index < len(executions) else None
             receipts.append(_make_receipt(bundle, transaction, execution, outcome is COMMIT, charged[index]))
             yield from self.vms[bundle.rollups[index]].include(receipts[-1])
+            if execution and execution.remote_logs and outcome is COMMIT:
+                yield from self._include_system_transactions(bundle, index, execution)
         return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
 
-    def _run_legs(self, bundle: EvmBundle, executions: list[Execution]) -> Sliced[LegFailure | None]:
+    def _join(self, checkpoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
+        """Return a chain that a leg is about to call, after adding it to those that an abort reverts."""
+        if (vm := self._chains.get(chain_id)) is None:
+            return None
+        # mutant: evm_abort_keeps_remote_writes
+        checkpoints.setdefault(vm, vm.checkpoint())
+        return vm, vm.get_environment(self.evm_block)
+
+    def _include_system_transactions(self, bundle: EvmBundle, index: int, execution: Execution) -> Sliced[None]:
+        leg, source = bundle.transactions[index], self.vms[bundle.rollups[index]].rollup.chain_id
+        sender = compute_alias(source, leg.sender)
+        for chain_id, logs in execution.remote_logs:
+            raw = SystemTransaction(chain_id, source, leg.hash).raw
+            yield from self._chains[chain_id].include(IncludedTransaction(raw, sender, bundle.id, True, 0, logs, b""))
+
+    def _run_legs(
+        self, bundle: EvmBundle, executions: list[Execution], find_chain: ChainFinder
+    ) -> Sliced[LegFailure | None]:
         mailbox = Mailbox()
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             if index:
@@ -170,13 +193,14 @@ class EvmRunner:
             if mailbox.open:
                 vm.inputs.messages[transaction.hash] = dict(mailbox.open)
             environment, messages = vm.get_environment(self.evm_block), mailbox.make_transient_storage()
-            execution = yield from vm.execute_transaction(transaction, environment, messages)
+            execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
             executions.append(execution)
             if execution.error == REVERTED:
                 return LegFailure(rollup, "REVERT", path, "success", _describe_output(execution.output))
             if execution.error is not None:
                 return LegFailure(rollup, "HALT", path, "success", execution.error)
-            if problem := mailbox.apply_logs(index, execution.logs):
+            remote_logs = (log for _, logs in execution.remote_logs for log in logs)
+            if problem := mailbox.apply_logs(index, (*execution.logs, *remote_logs)):
                 return LegFailure(rollup, problem[0], path, "success", problem[1])
         for leg, _ in mailbox.open.values():
             return LegFailure(
@@ -194,7 +218,7 @@ class EvmRunner:
 
     def _check_conditions(self, bundle: EvmBundle) -> LegFailure | None:
         for index, condition in enumerate(bundle.terms.conditions):
-            vm = next(vm for vm in self.vms.values() if vm.rollup.chain_id == condition.chain_id)
+            vm = self._chains[condition.chain_id]
             actual, value = self._read_condition(vm, condition), int.from_bytes(condition.value)
             if condition.kind in (EvmConditionKind.MIN_BLOCK_NUMBER, EvmConditionKind.MIN_TIMESTAMP):
                 holds = actual >= value

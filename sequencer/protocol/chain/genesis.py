@@ -58,6 +58,7 @@ EVM_VM = "evm"
 """The VM of an embedded rollup that executes Ethereum transactions."""
 ANVIL_VM = "anvil"
 """The VM of an external rollup whose executors run an Ethereum client."""
+MAX_CALL_GROUP = 255
 MAX_CHAIN_ID = 2**53 - 1
 """JavaScript tools represent chain ids as numbers."""
 
@@ -168,6 +169,8 @@ class Rollup(WireStruct, frozen=True):
     """The L1 address that can claim the rollup's ether that no account with an exit address holds."""
     state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_BYTES)] = 32 << 20
     """The size in bytes at which the rollup's state stops growing (A28). It has no effect on an external rollup."""
+    call_group: Annotated[int, Meta(ge=0, le=MAX_CALL_GROUP)] = 0
+    """Embedded EVM rollups with the same positive number can call each other's contracts (A45)."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -180,8 +183,14 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
         if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
             raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
+        if self.call_group and not self.is_embedded_evm:
+            raise DecodeError("call_group", "must be 0 for any rollup but an embedded EVM rollup")
         _check_ascending("state", [key for key, _ in self.state])
         _check_ascending("executors", [executor.name for executor in self.executors])
+
+    def can_call(self, other: Rollup) -> bool:
+        """Return whether `other` is another member of this rollup's call group (A45)."""
+        return other.id != self.id and other.call_group == self.call_group != 0
 
     @property
     def leg_format(self) -> LegFormat:

@@ -235,9 +235,8 @@ def _make_rollups(
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
-        rollups.append(
-            Rollup(number, config.name, config.vm, kind, state, executors, config.chain_id, plugin, b"", quota)
-        )
+        fields = config.chain_id, plugin, b"", quota, config.call_group
+        rollups.append(Rollup(number, config.name, config.vm, kind, state, executors, *fields))
     return tuple(rollups)
 
 

@@ -14,6 +14,7 @@ from hashlib import sha256
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.host.effects import Effect, PersistEpochChange
 from sequencer.protocol.host.events import L1EntriesFinalized
@@ -38,11 +39,12 @@ from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import STOP_US
-from sequencer.testing.simulation.evm.allocation import BALANCE, CONTRACT, FORCING_KEY, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, USER_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 L1_CONFIG = L1Config(1, b"\xc0" * 20)
 BLOCK_US = 1_500 * MILLISECOND
@@ -162,10 +164,13 @@ class SimulatedL1(Observer):
         return SignedBundle(bundle, (self._user.sign(bundle.signing_bytes),)).item_bytes
 
     def _make_forced_transaction(self, chain_id: int, nonce: int) -> bytes:
-        """Return an Ethereum transaction that writes a marker."""
-        marker = self._rng.randbytes(MARKER_BYTES)
+        """Return an Ethereum transaction that writes a marker on its own chain, or on the other if its nonce is odd."""
+        to, data = MARKER_CONTRACT, self._rng.randbytes(MARKER_BYTES)
+        if nonce % 2:
+            (other,) = self._history.genesis.item_rules.evm_rollups.keys() - {chain_id}
+            to, data = CALLS_ADDRESS, encode_crossing(other, data)
         transaction = Transaction(
-            chain_id=chain_id, nonce=nonce, max_fee_per_gas=GENEROUS_FEE, gas=MAX_FORCED_GAS, to=CONTRACT, data=marker
+            chain_id=chain_id, nonce=nonce, max_fee_per_gas=GENEROUS_FEE, gas=MAX_FORCED_GAS, to=to, data=data
         )
         return encode_evm_item([sign_transaction(transaction, FORCING_KEY).raw])
 

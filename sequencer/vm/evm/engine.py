@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
@@ -10,6 +11,7 @@ from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import native
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, FIRST_WRITE_GAS, SWITCH_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.transaction import Fork, Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
@@ -42,6 +44,10 @@ _GETH_ERRORS = {
     "PrecompileErrorWithContext": "precompile failed",
 }
 """geth's messages for the ways in which revm ends a transaction."""
+_CROSSING_RULES = CALLS_ADDRESS, SWITCH_ADDRESS, FIRST_WRITE_GAS
+
+JournalFinder: TypeAlias = Callable[[int], tuple[Journal, Environment] | None]
+"""Returns the state and the block of another chain by its id, or None if the transaction may not call it."""
 
 
 class _AccountChange(msgspec.Struct, array_like=True, gc=False):
@@ -51,6 +57,12 @@ class _AccountChange(msgspec.Struct, array_like=True, gc=False):
     storage: list[tuple[bytes, bytes]]
 
 
+class _CalledChain(msgspec.Struct, array_like=True, gc=False):
+    chain_id: int
+    logs: tuple[Log, ...]
+    changes: list[_AccountChange]
+
+
 class _Response(msgspec.Struct, array_like=True, gc=False):
     error: str | None
     output: bytes
@@ -58,6 +70,7 @@ class _Response(msgspec.Struct, array_like=True, gc=False):
     gas_used: int
     logs: tuple[Log, ...]
     changes: list[_AccountChange]
+    called: list[_CalledChain]
     trace: bytes
 
 
@@ -67,21 +80,30 @@ _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Re
 class _StateReader:
     """Answers the engine's reads. Empty bytes stand for something that does not exist."""
 
-    def __init__(self, state: layout.State) -> None:
-        self._state = state
+    def __init__(self, chain_id: int, sender: bytes, journal: Journal, find_journal: JournalFinder | None) -> None:
+        self.journals = {chain_id: journal}
+        self._signer = chain_id, sender
+        self._find_journal = find_journal
 
-    def read_account(self, address: bytes) -> bytes:
+    def read_account(self, chain_id: int, address: bytes) -> bytes:
         """Return the nonce in 8 bytes, the balance in 32 bytes and the code hash."""
-        return layout.read_bytes(self._state, layout.make_account_key(address))
+        return layout.read_bytes(self.journals[chain_id], layout.make_account_key(address))
 
-    def read_code(self, code_hash: bytes) -> bytes:
-        return layout.read_code(self._state, code_hash)
+    def read_code(self, chain_id: int, code_hash: bytes) -> bytes:
+        return layout.read_code(self.journals[chain_id], code_hash)
 
-    def read_storage(self, address: bytes, slot: bytes) -> bytes:
-        return layout.read_bytes(self._state, layout.make_storage_key(address, int.from_bytes(slot)))
+    def read_storage(self, chain_id: int, address: bytes, slot: bytes) -> bytes:
+        return layout.read_bytes(self.journals[chain_id], layout.make_storage_key(address, int.from_bytes(slot)))
 
-    def read_block_hash(self, number: int) -> bytes:
-        return layout.read_bytes(self._state, layout.make_block_hash_key(number))
+    def read_block_hash(self, chain_id: int, number: int) -> bytes:
+        return layout.read_bytes(self.journals[chain_id], layout.make_block_hash_key(number))
+
+    def open_chain(self, chain_id: int) -> bytes:
+        """Return the block and the `tx.origin` of another chain."""
+        if self._find_journal is None or (found := self._find_journal(chain_id)) is None:
+            return b""
+        self.journals[chain_id], environment = found
+        return _encode((environment, compute_alias(*self._signer)))
 
 
 class Engine(NamedTuple):
@@ -101,19 +123,21 @@ class Engine(NamedTuple):
         transaction: Transaction,
         transient: TransientStorage,
         tracer: Tracer | None = None,
+        find_journal: JournalFinder | None = None,
     ) -> Sliced[Execution]:
         """Apply a transaction, including its nonce and fees, to the journal, which must not change meanwhile.
 
-        `transient` is the initial content of the transient storage. All slices must run in one thread. The journal
-        is written only in the last slice, so the caller may close the generator before that.
+        `transient` is the initial content of every chain's transient storage. All slices must run in one thread.
+        Journals are written only in the last slice, so the caller may close the generator before that.
 
         Raises:
             InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31).
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
-        request = self.fork, environment, _list_fields(transaction), slots, GAS_PER_SLICE, tracer
-        run, reader = native.extension.Run(_encode(request)), _StateReader(journal)
+        request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots, GAS_PER_SLICE, tracer
+        reader = _StateReader(environment.chain_id, transaction.sender, journal, find_journal)
+        run = native.extension.Run(_encode(request))
         try:
             while (encoded := run.step(reader, self.wait_seconds)) is None:
                 yield
@@ -131,7 +155,16 @@ class Engine(NamedTuple):
             _apply_change(journal, change)
         failure = response.error and _GETH_ERRORS.get(response.error.partition("(")[0], "exceptional halt")
         gas_spent = max(response.gas_spent, response.gas_used)  # The calldata floor can exceed what the code spent.
-        return Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
+        execution = Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
+        if not response.called:
+            return execution
+        for chain in response.called:
+            for change in chain.changes:
+                _apply_change(reader.journals[chain.chain_id], change)
+        return execution._replace(
+            called_chains=tuple(chain.chain_id for chain in response.called),
+            remote_logs=tuple((chain.chain_id, chain.logs) for chain in response.called if chain.logs or chain.changes),
+        )
 
 
 def _list_fields(transaction: Transaction) -> tuple[object, ...]:

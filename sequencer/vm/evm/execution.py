@@ -58,6 +58,10 @@ class Execution(NamedTuple):
     logs: tuple[Log, ...]
     trace: bytes = b""
     """The result of the `Tracer` in JSON, if there was one."""
+    called_chains: tuple[int, ...] = ()
+    """The ids of the other chains that the transaction has called, in ascending order."""
+    remote_logs: tuple[tuple[int, tuple[Log, ...]], ...] = ()
+    """The id and the logs of each of those on which a write or a log has survived (A46)."""
 
 
 REVERTED = "execution reverted"

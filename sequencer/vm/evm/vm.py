@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cached_property, partial
+from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum import rlp
@@ -24,6 +26,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
@@ -33,6 +36,9 @@ from sequencer.vm.journal_vm import JournalVM
 EMPTY_BLOCK_SECONDS = 2
 """An idle rollup seals a block this often, so that confirmations and deadlines advance."""
 LOGS_PER_SLICE = 128
+
+ChainFinder: TypeAlias = Callable[[int], "tuple[EvmVM, Environment] | None"]
+"""Returns the VM and the open block of the embedded EVM rollup with this chain id, or None if there is none."""
 
 
 def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
@@ -102,11 +108,21 @@ class EvmVM(JournalVM):
         environment: Environment,
         transient: TransientStorage,
         tracer: Tracer | None = None,
+        find_chain: ChainFinder | None = None,
     ) -> Sliced[Execution]:
-        """Run a transaction as `Engine.execute` does. `revert` undoes it, and only `include` adds it to the block."""
+        """Run a transaction as `Engine.execute` does. `revert` undoes it, and only `include` adds it to the block.
+
+        The transaction can call and change those results of `find_chain` that are in this rollup's call group (A45).
+        """
         if transaction.max_fee_per_gas < environment.base_fee:  # A forced transaction, or a call without fees (B8).
             environment = environment._replace(base_fee=transaction.max_fee_per_gas)
-        return self._engine.execute(self._journal, environment, transaction, transient, tracer)
+        find_journal = find_chain and partial(self._find_journal, find_chain)
+        return self._engine.execute(self._journal, environment, transaction, transient, tracer, find_journal)
+
+    def _find_journal(self, find_chain: ChainFinder, chain_id: int) -> tuple[Journal, Environment] | None:
+        if (found := find_chain(chain_id)) is None or not self.rollup.can_call(found[0].rollup):
+            return None
+        return found[0]._journal, found[1]
 
     def charge(self, transaction: Transaction, gas: int) -> None:
         """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""

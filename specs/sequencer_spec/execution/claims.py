@@ -26,7 +26,7 @@ from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Digest, RollupId
 
-WITHDRAWALS_ADDRESS = (0xB0D3).to_bytes(20)
+WITHDRAWALS_ADDRESS = (0xB0D6).to_bytes(20)
 GWEI = 10**9
 
 

@@ -230,6 +230,7 @@ def _list_genesis_cases() -> list[Case]:
         ("An external evm rollup", "11", rollup(samples.CLIENT, vm="evm")),
         ("An embedded anvil rollup", "11", rollup(samples.EVM, vm="anvil")),
         ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
+        ("A transfer rollup in a call group", "12", rollup(1, call_group=1)),
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),

@@ -1,4 +1,4 @@
-"""Vectors for ether transfers on embedded EVM rollups (A31-A34, A42)."""
+"""Vectors for transactions on embedded EVM rollups (A31-A34, A42, A45, A46)."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -16,7 +16,9 @@ from sequencer_spec.ethereum import (
     EvmTerms,
     Transaction,
 )
+from sequencer_spec.evm_calls import CALLS_ADDRESS, compute_alias
 from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, Origin, SealedBlock
+from sequencer_spec.evm_programs import PROGRAMS, ProgramRollup, encode_crossing
 from sequencer_spec.execution.decryption import is_encrypted
 from sequencer_spec.execution.fees import measure
 from sequencer_spec.generators import encrypted_bundles, samples
@@ -43,7 +45,7 @@ ACCOUNT_BYTES = 146
 
 def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -> Json:
     genesis = samples.read_genesis(given)
-    network, reports = EvmNetwork(genesis), []
+    network, reports = EvmNetwork(genesis, ProgramRollup), []
     for height, block in enumerate(given["blocks"], 1):
         time_ms, outcomes = int(block["time_ms"]), []
         items = [check_item(from_hex(item), genesis) for item in block["items"]]
@@ -90,17 +92,22 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
     }
 
 
-def _make_genesis(room: int | None = None, **parameters: Any) -> Genesis:
+def _make_genesis(room: int | None = None, groups: tuple[int, int] | None = None, **parameters: Any) -> Genesis:
     """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage.
 
-    `room` is the number of bytes that each rollup has left of its quota (A28).
+    `room` is the number of bytes that each rollup has left of its quota (A28). With `groups`, the rollups are in these
+    call groups and have the programs of `evm_programs`.
     """
     code = b"\0"
     accounts = {ALICE: Account(0, ETHER), BOB: Account(0, BOBS_BALANCE), CAROL: Account(1, ETHER, keccak(code))}
     state = {f"a/{address.hex()}": account.to_bytes() for address, account in accounts.items()}
     state |= {f"c/{keccak(code).hex()}/0": code, f"s/{CAROL.hex()}/{fill(1).hex()}": b"\7"}
+    for address, code in PROGRAMS.items() if groups else ():
+        state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
+    templates = (each for each in samples.GENESIS.rollups if each.vm == EVM_VM)
     rollups = [
-        replace(each, state=tuple(sorted(state.items()))) for each in samples.GENESIS.rollups if each.vm == EVM_VM
+        replace(each, state=tuple(sorted(state.items())), call_group=group)
+        for each, group in zip(templates, groups or (0, 0), strict=True)
     ]
     if room is not None:
         rollups = [replace(each, state_quota=measure(dict(state)) + room) for each in rollups]
@@ -339,6 +346,70 @@ def _list_base_fee_cases() -> list[Case]:
     ]
 
 
+def _list_call_cases() -> list[Case]:
+    def call(nonce: int = 0, to: int = 902, suffix: bytes = b"", **changes: Any) -> Transaction:
+        data = encode_crossing(to, fill(nonce + 1) + suffix)
+        return make_transaction(
+            **{"nonce": nonce, "to": CALLS_ADDRESS, "data": data, "gas": 90_000, "value": 0} | changes
+        )
+
+    def make(name: str, rules: str, statuses: str, *items: Any, **options: Any) -> Case:
+        return _make_case(name, rules, statuses, {100: list(items)}, **{"groups": (1, 1)} | options)
+
+    other = make_transaction(chain_id=902)
+    return [
+        make(
+            "A call writes to another chain, which seals a system transaction", "A45.1 A45.3 A46.1", "C", _send(call())
+        ),
+        make(
+            "System transactions and legs are in the order of execution",
+            "A46.1",
+            "C",
+            _bundle(call(), other, call(1), call(2)),
+        ),
+        make(
+            "A remote write is undone if its own frame, its caller or a later leg fails",
+            "A45.4 A46.1",
+            "AAA",
+            _send(call(suffix=b"!")),
+            _send(call(1, value=1)),
+            _bundle(call(2), make_transaction(nonce=3, value=ETHER)),
+        ),
+        make(
+            "A call fails without the gas for the crossing, or for the remote code",
+            "A45.3",
+            "AA",
+            _send(call(gas=45_000)),
+            _send(call(1, gas=65_000)),
+        ),
+        make(
+            "The own chain, an unknown chain and a chain id above 64 bits are unreachable",
+            "A45.1",
+            "AAA",
+            *(_send(call(nonce, to)) for nonce, to in enumerate((901, 999, 2**64 + 902))),
+        ),
+        *(
+            make(
+                f"Rollups of the call groups {groups} cannot call each other",
+                "A45.1",
+                "A",
+                _send(call()),
+                groups=groups,
+            )
+            for groups in ((0, 0), (1, 0), (1, 2))
+        ),
+        make("A remote write needs room on its own chain", "A32.3 A45.4", "A", _send(call()), room=0),
+    ]
+
+
+def _list_alias_cases() -> list[Case]:
+    accounts = (("Alice on 901", 901, ALICE), ("Alice on 902", 902, ALICE), ("The highest chain id", 2**53 - 1, BOB))
+    return [
+        Case(name, "A45.2", {"chain_id": str(chain_id), "address": to_hex(address)}, False)
+        for name, chain_id, address in accounts
+    ]
+
+
 def _list_cases() -> list[Case]:
     one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
     wordy = replace(one, data=b"\0\1" * 200)
@@ -358,6 +429,7 @@ def _list_cases() -> list[Case]:
         *_list_encrypted_cases(),
         *_list_delegation_cases(),
         *_list_base_fee_cases(),
+        *_list_call_cases(),
         _make_case(
             "A leg pays the calldata floor, whether it commits, is reverted or does not run",
             "A32.3 A32.5 A34.1",
@@ -496,8 +568,9 @@ def _list_cases() -> list[Case]:
 
 HANDLERS = [
     Handler(
-        "evm_transfers",
-        """Execute ether transfers on a network of embedded EVM rollups (A31-A34, A42). No transaction runs any code.
+        "evm_execution",
+        """Execute transactions on a network of embedded EVM rollups (A31-A34, A42, A45, A46).
+        Only the cases about calls between chains run code, which `sequencer_spec/evm_programs.py` describes.
         Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded)}]} from height 1.
         Each item is of kind 7 or is an admissible INBOX item, whose entries follow it in results (B4).
         It may also be an encrypted bundle of Ethereum transactions. Its block then has enough shares (encoded, H7), and
@@ -512,5 +585,11 @@ HANDLERS = [
         header_state_root, receipt_root (of the rollup's execution entry)}.""",
         _run,
         _list_cases,
-    )
+    ),
+    Handler(
+        "evm_aliases",
+        """Derive the alias of an account (A45). Input: {chain_id (decimal), address}. Output: {alias}.""",
+        lambda given: {"alias": to_hex(compute_alias(int(given["chain_id"]), from_hex(given["address"])))},
+        _list_alias_cases,
+    ),
 ]

@@ -95,6 +95,7 @@ class Rollup:
     plugin: Plugin | None = None
     recovery_address: OptionalL1Address = b""
     state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 32 << 20
+    call_group: Annotated[int, Range(0, 255)] = 0
 
     def validate(self) -> None:
         is_external = self.kind == RollupKind.EXTERNAL
@@ -104,6 +105,7 @@ class Rollup:
         require(bool(self.executors) == is_external, "exactly the external rollups have executors")
         require(self.vm not in ((DATA_VM, EVM_VM) if is_external else (ANVIL_VM,)), "the VM requires the other kind")
         require(bool(self.chain_id) == (self.vm in (EVM_VM, ANVIL_VM)), "exactly the Ethereum rollups have a chain id")
+        require(not self.call_group or (self.vm == EVM_VM and not is_external), "only embedded EVMs have a call group")
 
     @property
     def executor_threshold(self) -> int:

@@ -20,23 +20,26 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from tests.support.core.execution import GENESIS, EngineHarness, verify_token
 
-CHAIN_A, CHAIN_B = 901, 902
+CHAIN_A, CHAIN_B, CHAIN_C = 901, 902, 903
 ROLLUPS = {CHAIN_A: 4, CHAIN_B: 5}
 """The rollup id of each chain id."""
+_ALL_ROLLUPS = {**ROLLUPS, CHAIN_C: 6}
 KEYS = {get_address(derive_key(index)): derive_key(index) for index in range(4)}
 ALICE, BOB, CAROL, DAVE = KEYS
 FOREVER = 2**40
 MAX_ITEM_GAS = GENESIS.parameters.evm_max_item_gas
 
 
-def make_evm_genesis(contracts: Mapping[bytes, bytes] = {}, base: Genesis = GENESIS, **parameters: Any) -> Genesis:
-    """Add the rollups evm-a and evm-b to a genesis. Both have the devnet's state, and this code by address."""
+def make_evm_genesis(
+    contracts: Mapping[bytes, bytes] = {}, base: Genesis = GENESIS, chains: int = 2, **parameters: Any
+) -> Genesis:
+    """Add a call group of evm-a, evm-b and so on to a genesis. All have the devnet's state and these contracts."""
     state = make_evm_state()
     for address, code in contracts.items():
         state.update(list_account_entries(address, code=code))
     rollups = [
-        Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=chain_id)
-        for name, (chain_id, rollup) in zip(("evm-a", "evm-b"), ROLLUPS.items(), strict=True)
+        Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=chain_id, call_group=1)
+        for name, (chain_id, rollup) in zip(("evm-a", "evm-b", "evm-c")[:chains], _ALL_ROLLUPS.items(), strict=False)
     ]
     return replace(base, rollups=(*base.rollups, *rollups), parameters=replace(base.parameters, **parameters))
 
@@ -93,7 +96,7 @@ class EvmHarness(EngineHarness):
         return self.execute_items([(item, self.check_item(item)) for item in items], step_work, step_ms)
 
     def get_account(self, chain_id: int, address: bytes) -> Account:
-        return read_account(self.engine.get_state(ROLLUPS[chain_id]), address)
+        return read_account(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address)
 
     def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
-        return read_storage(self.engine.get_state(ROLLUPS[chain_id]), address, slot)
+        return read_storage(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address, slot)

@@ -54,6 +54,7 @@ const rollup = c.struct({
   plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
   recoveryAddress: c.bytes(0, 20),
   stateQuota: c.uint(MAX_STATE_BYTES),
+  callGroup: c.uint(255),
 });
 
 const predecessor = c.struct({
@@ -107,7 +108,7 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.rollups",
     "free of repeated chain ids",
   );
-  rollups.forEach(({ vm, kind, executors, evmChainId }, i) => {
+  rollups.forEach(({ vm, kind, executors, evmChainId, callGroup }, i) => {
     const [path, isExternal] = [`genesis.rollups[${i}]`, kind === "external"];
     c.check(isExternal === executors.length > 0, path, "external exactly if it has executors");
     c.check(
@@ -120,6 +121,7 @@ export function decodeGenesis(data: Uint8Array): Genesis {
       `${path}.evmChainId`,
       "set exactly for evm and anvil",
     );
+    c.check(callGroup === 0 || (vm === "evm" && !isExternal), `${path}.callGroup`, "0 outside embedded EVM rollups");
   });
   const stateBytes = rollups.reduce((sum, { kind, stateQuota }) => sum + (kind === "embedded" ? stateQuota : 0), 0);
   c.check(

@@ -1,4 +1,4 @@
-"""The handler `evm_transfers`, which runs Ethereum transactions on the execution engine (A31-A34, A42)."""
+"""The handlers of embedded EVM rollups, which run transactions on the execution engine and derive aliases."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.cross_chain import compute_alias
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import check_item
@@ -65,4 +66,8 @@ def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
     }
 
 
-HANDLERS: dict[str, Callable[[Json], Json]] = {"evm_transfers": _run_blocks}
+def _derive_alias(given: Json) -> Json:
+    return {"alias": to_hex(compute_alias(int(given["chain_id"]), from_hex(given["address"])))}
+
+
+HANDLERS: dict[str, Callable[[Json], Json]] = {"evm_execution": _run_blocks, "evm_aliases": _derive_alias}

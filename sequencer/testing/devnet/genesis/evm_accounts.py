@@ -23,10 +23,9 @@ from sequencer.protocol.ethereum.state import (
     make_storage_key,
     read_account,
 )
-from sequencer.protocol.ethereum.transaction import MAX_NONCE
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_NONCE
 from sequencer.protocol.primitives import StateValue
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
+from sequencer.testing.devnet.genesis.evm_genesis import SYSTEM_CONTRACTS
 
 MAX_JSON_BYTES = 256 << 20
 """A dump also holds blocks and traces, so it may be much larger than a genesis."""
@@ -62,7 +61,7 @@ def parse_accounts(data: bytes) -> dict[bytes, GenesisAccount]:
     for name, fields in document.items():
         try:
             address = _parse_bytes("address", name)
-            if len(address) != len(MAILBOX_ADDRESS):
+            if len(address) != ADDRESS_BYTES:
                 raise ValueError("address: expected 20 bytes in hex")
             accounts[address] = _parse_account(msgspec.json.decode(fields, type=_Fields))
         except (msgspec.DecodeError, ValueError) as error:
@@ -76,7 +75,7 @@ def add_accounts(state: Mapping[str, StateValue], accounts: Mapping[bytes, Genes
     Raises:
         LocalError: An account would change the code of a system contract, or the balances are too large.
     """
-    for address in (MAILBOX_ADDRESS, WITHDRAWALS_ADDRESS):
+    for address in SYSTEM_CONTRACTS:
         if address in accounts and accounts[address].account.code_hash != read_account(state, address).code_hash:
             raise LocalError(f"--genesis-state: 0x{address.hex()} is a system contract; remove that account")
     if sum(each.account.balance for each in accounts.values()) > MAX_TOTAL_BALANCE:

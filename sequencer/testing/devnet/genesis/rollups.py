@@ -1,4 +1,4 @@
-"""Parse the `--rollups` option, a list of `NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES]` entries.
+"""Parse the `--rollups` option, a list of `NAME[:VM][:OPTION=N]...` entries.
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
 nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
@@ -11,7 +11,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
-from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, MAX_CHAIN_ID, MAX_EXECUTORS, NAME_PATTERN
+from sequencer.protocol.chain.genesis import (
+    ANVIL_VM,
+    DATA_VM,
+    EVM_VM,
+    MAX_CALL_GROUP,
+    MAX_CHAIN_ID,
+    MAX_EXECUTORS,
+    NAME_PATTERN,
+)
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_STATE_BYTES
 
@@ -29,7 +37,14 @@ RANDOM_CHAIN_IDS = range(2**32, 2**52 - 20)
 """The chain ids of other networks. Public chains rarely use these, and MetaMask refuses higher ones."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
 ETHEREUM_VMS = (EVM_VM, ANVIL_VM)
-_OPTION_LIMITS = {"executors": MAX_EXECUTORS, "chain_id": MAX_CHAIN_ID, "state_quota": MAX_STATE_BYTES}
+DEFAULT_CALL_GROUP = 1
+SYNTAX = "NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N]"
+_OPTION_RANGES = {
+    "executors": (1, MAX_EXECUTORS),
+    "chain_id": (1, MAX_CHAIN_ID),
+    "state_quota": (1, MAX_STATE_BYTES),
+    "call_group": (0, MAX_CALL_GROUP),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +59,8 @@ class RollupConfig:
     """The EIP-155 chain id of an Ethereum rollup."""
     state_quota: int = 0
     """The size in bytes at which an embedded rollup's state stops growing, or 0 for `divide_state_quota` to choose."""
+    call_group: int = 0
+    """The call group of an embedded EVM rollup, or 0 for none."""
 
 
 def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[RollupConfig, ...]:
@@ -83,11 +100,15 @@ def _parse_rollup(part: str) -> RollupConfig:
     name, *options = part.split(":")
     if not NAME_PATTERN.match(name):
         raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
-    has_vm = options and not options[0].startswith(tuple(_OPTION_LIMITS))
+    has_vm = options and not options[0].startswith(tuple(_OPTION_RANGES))
     vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
     numbers = dict(_parse_option(part, option) for option in options)
     if len(numbers) < len(options):
         raise LocalError(f"--rollups {part}: an option is repeated")
+    if vm == EVM_VM and "executors" not in numbers:
+        numbers.setdefault("call_group", DEFAULT_CALL_GROUP)
+    elif "call_group" in numbers:
+        raise LocalError(f"--rollups {part}: only embedded EVM rollups can call each other; remove call_group")
     config = RollupConfig(name, vm, **numbers)
     if config.executors and vm == DATA_VM:
         raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
@@ -102,8 +123,9 @@ def _parse_rollup(part: str) -> RollupConfig:
 
 def _parse_option(part: str, option: str) -> tuple[str, int]:
     name, _, value = option.partition("=")
-    if name not in _OPTION_LIMITS:
-        raise LocalError(f"--rollups {part}: expected NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES]")
-    if not value.isdecimal() or len(value) > 20 or not 1 <= int(value) <= _OPTION_LIMITS[name]:
-        raise LocalError(f"--rollups {part}: expected {name}=N with N in 1..{_OPTION_LIMITS[name]}")
+    if name not in _OPTION_RANGES:
+        raise LocalError(f"--rollups {part}: expected {SYNTAX}")
+    lowest, highest = _OPTION_RANGES[name]
+    if not value.isdecimal() or len(value) > 20 or not lowest <= int(value) <= highest:
+        raise LocalError(f"--rollups {part}: expected {name}=N with N in {lowest}..{highest}")
     return name, int(value)

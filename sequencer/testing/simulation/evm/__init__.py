@@ -1,4 +1,4 @@
 """Embedded EVM rollups in the simulator: their genesis, clients, reference model and checkers.
 
-A *marker* is a storage slot that only one leg writes, so that the state shows whether that leg took effect.
+The rollups form a call group, and their only code is that of `sequencer_spec.evm_programs`, which defines *markers*.
 """

@@ -6,16 +6,18 @@ from collections import Counter
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock, IncludedTransaction
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SystemTransaction
 from sequencer.protocol.ethereum.state import read_account, read_storage
-from sequencer.protocol.ethereum.transaction import decode_transaction, get_address
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, USER_KEYS
 from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer_spec.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
 
 _Legs = list[tuple[RollupId, IncludedTransaction]]
 _FORCING_USER = get_address(FORCING_KEY)
@@ -33,6 +35,8 @@ class EvmChecker(Observer):
         self._burned: Counter[RollupId] = Counter()
         self._markers: list[tuple[RollupId, bytes, int, bool]] = []
         """The rollup, address and slot of each unchecked marker, and whether it must be set."""
+        self._unexplained: set[SystemTransaction] = set()
+        """The system transactions of the current height whose legs have not been found."""
         self.counts: Counter[str] = Counter(seeds=1)
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
@@ -44,7 +48,10 @@ class EvmChecker(Observer):
             self._burned[sealed.rollup] += sealed.header.gas_used * sealed.header.base_fee_per_gas
             self.counts["blocks_above_minimum_fee"] += sealed.header.base_fee_per_gas > MIN_BASE_FEE
             for included in sealed.transactions:
-                items.setdefault(included.item_id, []).append((sealed.rollup, included))
+                if (system := SystemTransaction.parse(included.raw)) is None:
+                    items.setdefault(included.item_id, []).append((sealed.rollup, included))
+                else:
+                    self._unexplained.add(system)
         self._refill(block.header.time_ms)
         for result in block.results:
             if result.reason in (Reason.GAS_FULL.value, Reason.UNDERPRICED.value):
@@ -52,6 +59,9 @@ class EvmChecker(Observer):
             elif result.status is not Status.INADMISSIBLE and (legs := items.get(result.item_id)):
                 self._spend(legs, is_decrypted=result.index < len(block.plaintexts))
                 self._expect(legs, is_committed=result.status is Status.COMMIT)
+        if self._unexplained:
+            self._history.report_shared("A46", self._height, "a system transaction belongs to no committed leg")
+            self._unexplained.clear()
         if items and node.replica is not None and node.replica.engine.height == self._height:
             self._check_state(node.replica.engine)
 
@@ -78,10 +88,22 @@ class EvmChecker(Observer):
         for rollup, included in legs:
             leg = decode_transaction(included.raw, included.sender)
             self.counts["delegations"] += bool(leg.authorizations)
-            if leg.data:
+            if leg.to == CALLS_ADDRESS:
+                self._expect_call(leg, is_committed)
+            elif leg.data:
                 self._markers.append((rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed))
         kind = "bundles" if len(legs) > 1 else "transactions"
         self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
+
+    def _expect_call(self, leg: Transaction, is_committed: bool) -> None:
+        chain_id, marker = int.from_bytes(leg.data[:32]), int.from_bytes(leg.data[HEADER_BYTES:][:MARKER_BYTES])
+        rollup = self._history.genesis.item_rules.evm_rollups[chain_id]
+        self._markers.append((rollup, MARKER_CONTRACT, marker, is_committed))
+        self.counts[f"calls_{'committed' if is_committed else 'aborted'}"] += 1
+        if is_committed:
+            if (system := SystemTransaction(chain_id, leg.chain_id or 0, leg.hash)) not in self._unexplained:
+                self._history.report_shared("A46", self._height, "a committed call lacks its system transaction")
+            self._unexplained.discard(system)
 
     def _check_state(self, engine: ExecutionEngine) -> None:
         markers, self._markers = self._markers, []

@@ -17,6 +17,7 @@ from msgspec import structs
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.binding import NO_EXTRA, add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     SET_CODE,
@@ -30,11 +31,12 @@ from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS, encode
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import RETRY_US, START_US
 from sequencer.testing.simulation.encryption import EncryptingClients
-from sequencer.testing.simulation.evm.allocation import BALANCE, CONTRACT, MARKER_BYTES, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, USER_KEYS
 from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
+from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 STOP_US = 36 * SECOND
 """Users sign nothing after this time, so that even the smallest budget can execute the rest before the run ends."""
@@ -138,19 +140,26 @@ class EvmClients:
         return legs
 
     def _make_leg(self, user: _User) -> Transaction:
-        """Return a transfer, or a call that writes a marker, reverts after writing it, or runs out of gas."""
+        """Return a transfer, or a call that writes a marker, reverts after writing it, or runs out of gas.
+
+        Some calls go to the other chain. Those that carry ether revert after the remote call has returned.
+        """
         rng, marker = self._rng, self._rng.randbytes(MARKER_BYTES)
         to, data, gas = rng.choices(
             (
-                (CONTRACT, marker, 60_000),
-                (CONTRACT, marker, 2_000_000),
+                (MARKER_CONTRACT, marker, 60_000),
+                (MARKER_CONTRACT, marker, 2_000_000),
                 (rng.randbytes(ADDRESS_BYTES), b"", 30_000),
-                (CONTRACT, marker + b"!", 60_000),
-                (CONTRACT, marker, 35_000),
+                (MARKER_CONTRACT, marker + b"!", 60_000),
+                (MARKER_CONTRACT, marker, 35_000),
             ),
             weights=(12, 1, 3, 2, 1),
         )[0]
-        chain = rng.choice(self._chains)
+        chain, other = rng.sample(self._chains, 2)
+        value = rng.choice((0, 1, 10**15))
+        if data and rng.random() < 0.3:
+            to, data, gas = CALLS_ADDRESS, encode_crossing(other, data), gas + 25_000
+            value *= rng.random() < 0.2
         user.nonces[chain] += 1
         return Transaction(
             chain_id=chain,
@@ -159,18 +168,18 @@ class EvmClients:
             max_fee_per_gas=GENEROUS_FEE,
             gas=gas,
             to=to,
-            value=rng.choice((0, 1, 10**15)),
+            value=value,
             data=data,
             sender=user.address,
         )
 
     def _make_delegation(self, user: _User) -> Transaction:
         """Return a transaction that sets or removes the delegation of its sender or of the frugal user."""
-        leg, target = self._make_leg(user), self._rng.choice((CONTRACT, bytes(ADDRESS_BYTES)))
+        leg, target = self._make_leg(user), self._rng.choice((MARKER_CONTRACT, bytes(ADDRESS_BYTES)))
         chain, authority = leg.chain_id or 0, self._rng.choice((user, self._frugal))
         if authority is user:
             nonce, user.nonces[chain] = leg.nonce + 1, leg.nonce + 2
-            if target == CONTRACT == leg.to:
+            if target == MARKER_CONTRACT == leg.to:
                 leg = structs.replace(leg, to=user.address)
         else:
             nonce = self._read_nonce(chain, authority.address)  # This races with the authority's own transaction.

@@ -1,4 +1,4 @@
-"""Join the executable specification's EVM rollups to its interpreter, with a model of the one contract."""
+"""Join the executable specification's EVM rollups to its interpreter."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.primitives import RollupId
-from sequencer.testing.simulation.evm.allocation import MARKER_BYTES, REVERT_GAS, SUCCESS_GAS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer_spec.ethereum import Transaction
-from sequencer_spec.evm_execution import EvmNetwork, EvmRollup, Origin, SealedBlock
+from sequencer_spec.evm_execution import EvmNetwork, Origin, SealedBlock
+from sequencer_spec.evm_programs import ProgramRollup
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import item as spec
@@ -19,24 +18,12 @@ from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.outcome import ItemResult, Status
 
 
-class _MarkerRollup(EvmRollup):
-    """A rollup whose only code is the marker contract, which accounts can also delegate to."""
-
-    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
-        failure, needed = ("REVERT", REVERT_GAS) if len(leg.data) > MARKER_BYTES else ("", SUCCESS_GAS)
-        if gas < needed:
-            return "HALT", gas
-        if not failure:
-            self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"
-        return failure, needed
-
-
 class EvmReferenceInterpreter(ReferenceInterpreter):
     """The reference interpreter of a network that has EVM rollups."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem]) -> None:
         super().__init__(network, check_plaintext)
-        self.evm = EvmNetwork(self.genesis, _MarkerRollup)
+        self.evm = EvmNetwork(self.genesis, ProgramRollup)
         self.evm.quotas = self.quotas
         self.sealed: dict[RollupId, SealedBlock] = {}
         """The blocks that the EVM rollups sealed at the latest height."""

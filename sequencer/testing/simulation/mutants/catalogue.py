@@ -441,6 +441,7 @@ _ENCRYPTION = (
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM),
+    Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),

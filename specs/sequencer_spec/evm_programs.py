@@ -1,0 +1,67 @@
+"""Three small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
+
+A *marker* is a storage slot that only one leg writes, so that the state shows whether that leg took effect.
+"""
+
+from sequencer_spec.ethereum import Transaction
+from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
+from sequencer_spec.evm_execution import EvmRollup
+
+MARKER_CONTRACT = b"\xc0\xde" * 10
+MARKER_BYTES = 32
+HEADER_BYTES = 72
+"""The chain id, the sender and the target that precede the calldata of a crossing (A45)."""
+PROGRAMS = {
+    MARKER_CONTRACT: bytes.fromhex(
+        "6001 5f 35 55"  # sstore(calldataload(0), 1)
+        "6020 36 11 600d 57 00"  # if calldatasize() <= 32: stop()
+        "5b 5f 5f fd"  # revert(0, 0)
+    ),
+    CALLS_ADDRESS: bytes.fromhex(
+        "36 5f 5f 37"  # calldatacopy(0, 0, calldatasize())
+        "5f 5f 36 5f 5f 61b0d4 5a f1"  # is_success = call(gas(), SWITCH_ADDRESS, 0, 0, calldatasize(), 0, 0)
+        "34 10 6016 57 5f 5f fd"  # if is_success <= callvalue(): revert(0, 0)
+        "5b"
+    ),
+    SWITCH_ADDRESS: bytes.fromhex("5f 5f fd"),
+}
+"""The code by address. In place of `Calls`, a relay passes its calldata on, and reverts afterwards if it got ether."""
+
+
+def encode_crossing(chain_id: int, data: bytes) -> bytes:
+    """Return the calldata with which the relay calls the marker contract of another chain."""
+    return chain_id.to_bytes(32) + bytes(20) + MARKER_CONTRACT + data
+
+
+class ProgramRollup(EvmRollup):
+    """A rollup whose only code is `PROGRAMS`. Accounts can delegate to the marker contract, and markers are new."""
+
+    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
+        if leg.to == CALLS_ADDRESS:
+            return self._run_relay(leg, gas)
+        failure, spent = _run_marker_contract(leg.data, gas)
+        if not failure:
+            self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"
+        return failure, spent
+
+    def _run_relay(self, leg: Transaction, gas: int) -> tuple[str, int]:
+        spent = 24 + 6 * -(-len(leg.data) // 32) + COLD_GAS
+        forwarded = gas - spent - (gas - spent) // 64
+        destination, data = self.call_group.get(int.from_bytes(leg.data[:32])), leg.data[HEADER_BYTES:]
+        if destination is None:
+            failure, spent = "REVERT", spent + 4
+        elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
+            failure, spent = "HALT", spent + forwarded
+        else:
+            failure, remote = _run_marker_contract(data, forwarded - FIRST_WRITE_GAS - COLD_GAS)
+            spent += FIRST_WRITE_GAS + COLD_GAS + remote
+        if failure or leg.value:
+            return "REVERT", spent + 22
+        assert destination is not None
+        destination.state[f"s/{MARKER_CONTRACT.hex()}/{data.hex()}"] = b"\1"
+        return "", spent + 19
+
+
+def _run_marker_contract(data: bytes, gas: int) -> tuple[str, int]:
+    failure, needed = ("REVERT", 22_134) if len(data) > MARKER_BYTES else ("", 22_129)
+    return (failure, needed) if gas >= needed else ("HALT", gas)
