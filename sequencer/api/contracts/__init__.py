@@ -17,6 +17,10 @@ CREATE2_DEPLOYER_CODE = bytes.fromhex(
 """The deterministic deployment proxy, whose calldata is a salt and initcode. Foundry expects exactly this code."""
 MULTICALL_ADDRESS = bytes.fromhex("ca11bde05977b3631167028862be2a173976ca11")
 """The address of Multicall3 on most chains. A development genesis has the compatible `Multicall` there."""
+GATEWAY_ADDRESS = (0xB0D5).to_bytes(20)
+"""The ERC-7786 gateway of every embedded EVM rollup."""
+TOKEN_BRIDGE_ADDRESS = (0xB0D7).to_bytes(20)
+"""The bridge for ERC-7802 tokens of every embedded EVM rollup."""
 
 
 class Contract(NamedTuple):

@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
+import {CALLS} from "./ICalls.sol";
 import {MAILBOX} from "./IMailbox.sol";
 import {Token} from "./Token.sol";
 
-/// @notice An ERC-20 token that moves between rollups within a bundle: one leg calls `bridge`, and a later one `claim`.
+/// @notice An ERC-20 token that moves between rollups. `transferCrossChain` does that in one call. Rollups that cannot
+/// call each other need a bundle, in which one leg calls `bridge` and a later one `claim`.
 /// It has no owner, and its supply summed over all chains never changes once the home chain has the token.
 /// @dev The token trusts the contract at its own address on the other chains. After CREATE, an equal address would only
 /// prove the same deployer and nonce, and that deployer could put any code there and mint at will. The constructor
 /// therefore insists on the CREATE2 deployer, which makes the address a hash of this code and the constructor's
-/// arguments. That argument holds only on chains that have the genuine deployer and mailbox, so the arguments list them.
+/// arguments. That argument holds only on chains that have the genuine predeploys, so the arguments list them.
 contract BridgedToken is Token {
     address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
 
@@ -24,6 +26,23 @@ contract BridgedToken is Token {
             isKnownChain[chainIds[i]] = true;
         }
         require(isKnownChain[block.chainid], "BridgedToken: unknown chain");
+    }
+
+    /// @notice Moves the caller's tokens to `to` on the chain `chainId`, where they can be spent as soon as this returns.
+    function transferCrossChain(uint256 chainId, address to, uint256 value) external {
+        require(isKnownChain[chainId], "BridgedToken: unknown chain");
+        _burn(msg.sender, value);
+        bytes memory data = abi.encodeCall(this.receiveCrossChain, (block.chainid, to, value));
+        // A call to an address without code succeeds, so only the answer proves that the tokens were minted.
+        require(CALLS.call(chainId, address(this), data).length != 0, "BridgedToken: not deployed there");
+    }
+
+    /// @notice Mints what `transferCrossChain` has burned. Only this token on the chain `chainId` may call it.
+    function receiveCrossChain(uint256 chainId, address to, uint256 value) external returns (bool) {
+        require(isKnownChain[chainId], "BridgedToken: unknown chain");
+        require(msg.sender == CALLS.aliasOf(chainId, address(this)), "BridgedToken: not the token");
+        _mint(to, value);
+        return true;
     }
 
     /// @notice Burns the caller's tokens for `to` on the chain `chainId`. The bundle aborts unless they are claimed.

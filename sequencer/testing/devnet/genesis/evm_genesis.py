@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
-from sequencer.api.contracts import CREATE2_DEPLOYER, CREATE2_DEPLOYER_CODE, MULTICALL_ADDRESS, load_contract
+from sequencer.api.contracts import (
+    CREATE2_DEPLOYER,
+    CREATE2_DEPLOYER_CODE,
+    GATEWAY_ADDRESS,
+    MULTICALL_ADDRESS,
+    TOKEN_BRIDGE_ADDRESS,
+    load_contract,
+)
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries
@@ -17,6 +24,8 @@ SYSTEM_CONTRACTS = {
     WITHDRAWALS_ADDRESS: "Withdrawals",
     CALLS_ADDRESS: "Calls",
     SWITCH_ADDRESS: "CallSwitch",
+    GATEWAY_ADDRESS: "Gateway",
+    TOKEN_BRIDGE_ADDRESS: "TokenBridge",
 }
 
 

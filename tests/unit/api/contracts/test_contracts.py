@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
 
-from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
+from sequencer.api.contracts import compute_create2_address, load_contract
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.revert import decode_revert_reason
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS, MAX_MESSAGE_BYTES, MAX_MESSAGES
-from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, EvmHarness, encode_plain, make_evm_genesis
+from tests.support.core import contracts
+from tests.support.core.contracts import COMMITTED, SALT, SUPPLY, make_bridged_token
+from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, make_evm_genesis
 
-SUPPLY, EVERYTHING, SALT = 10**6, 2**256 - 1, bytes(32)
-COMMITTED, NO_MESSAGE = "committed", "Mailbox: no such message"
+EVERYTHING = 2**256 - 1
+NO_MESSAGE = "Mailbox: no such message"
 SEND, TAKE = "send(uint256,address,bytes32,bytes)", "take(uint256,address,bytes32)"
 BRIDGE, CLAIM = "bridge(uint256,address,uint256)", "claim(uint256,address)"
 SWAP = "swap(address,uint256,uint256,address)"
@@ -32,41 +31,12 @@ CONTRACTS = {
 }  # fmt: skip
 
 
-class Chains(EvmHarness):
-    """Sends calls, and describes each outcome by its revert reason or abort reason."""
-
-    def call(self, chain_id: int, to: bytes, signature: str, *arguments: object, sender: bytes = ALICE) -> Transaction:
-        return self.make(chain_id, sender, to=to, data=encode_call(signature, *arguments), gas=400_000)
-
-    def send(self, *legs: Transaction, is_plain: bool = False) -> str:
-        block = self.run(encode_plain(legs[0]) if is_plain else self.encode_bundle(*legs))
-        (result,) = block.results
-        if result.status is Status.COMMIT:
-            return COMMITTED
-        included = [transaction for sealed in block.evm_blocks for transaction in sealed.transactions]
-        reasons = (decode_revert_reason(transaction.revert_data) for transaction in included)
-        return next(filter(None, reasons), result.reason.removeprefix("NO:").partition("@")[0])
-
-    def create2(self, chain_id: int, initcode: bytes) -> bytes:
-        assert self.send(self.make(chain_id, to=CREATE2_DEPLOYER, data=SALT + initcode, gas=2_000_000)) == COMMITTED
-        return compute_create2_address(SALT, initcode)
-
-    def get_token_balance(self, chain_id: int, token: bytes, owner: bytes) -> int:
-        return self.get_storage(chain_id, token, int.from_bytes(keccak(owner.rjust(32, b"\0") + bytes(32))))
-
-    def get_supplies(self, token: bytes) -> tuple[int, int]:
-        return self.get_storage(CHAIN_A, token, 2), self.get_storage(CHAIN_B, token, 2)
-
+class Chains(contracts.Chains):
     def send_message(self, receiver: bytes = ALICE, topic: int = 0, payload: bytes = b"x") -> Transaction:
         return self.call(CHAIN_A, MAILBOX_ADDRESS, SEND, CHAIN_B, receiver, topic.to_bytes(32), payload)
 
     def take_message(self, to: bytes = MAILBOX_ADDRESS, topic: int = 0, sender: bytes = ALICE) -> Transaction:
         return self.call(CHAIN_B, to, TAKE, CHAIN_A, ALICE, topic.to_bytes(32), sender=sender)
-
-
-def make_bridged_token(chain_ids: Sequence[int] = (CHAIN_A, CHAIN_B)) -> bytes:
-    arguments = encode_call("(string,string,address,uint256,uint256[])", "Gold", "GLD", ALICE, SUPPLY, chain_ids)
-    return load_contract("BridgedToken").bytecode + arguments
 
 
 @pytest.fixture
