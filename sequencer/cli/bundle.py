@@ -117,11 +117,12 @@ def send(
     \b
     On EVM rollups, each leg is a call or a deployment:
       --leg ROLLUP TO [SIG [ARGS]...] [--value AMOUNT] [--nonce N]
-      --leg ROLLUP --create CONTRACT [ARGS]... [--value AMOUNT] [--nonce N]
+      --leg ROLLUP --create CONTRACT [ARGS]... [--salt N] [--value AMOUNT] [--nonce N]
 
     ROLLUP is a name or a chain id. TO, SIG and ARGS are those of `cast send`, and SIG may be hex calldata. CONTRACT is
-    a JSON artifact from forge or Hardhat, or an included contract such as Token (name, symbol, holder, supply). Without
-    --gas-limit, a bundle whose simulation aborts is not sent.
+    a JSON artifact from forge or Hardhat, or an included contract such as Token (name, symbol, holder, supply). With
+    --salt, the CREATE2 deployer creates it, so its address is the same on every rollup. Without --gas-limit, a bundle
+    whose simulation aborts is not sent.
 
     On other rollups, FILE describes the bundle. Its chain id, sequence number, validity window and access sets are
     filled in if omitted.

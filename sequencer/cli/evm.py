@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 FAUCET_WEI = 100 * 10**18
 EVM_OPTIONS = "Options for EVM rollups"
-_LEG_USAGE = "--leg ROLLUP (TO [SIG [ARGS]...] | --create CONTRACT [ARGS]...) [--value AMOUNT] [--nonce N]"
+_LEG_USAGE = "--leg ROLLUP (TO [SIG [ARGS]...] | --create CONTRACT [ARGS]... [--salt N]) [--value AMOUNT] [--nonce N]"
 _T = TypeVar("_T")
 
 PrivateKey = Annotated[
@@ -159,7 +159,9 @@ def parse_key(option: str, text: str) -> bytes:
 def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Leg]:
     """Parse the words of all `--leg` options, or raise `CommandError`."""
     words = [
-        part for word in words for part in (word.split("=", 1) if re.match("--(leg|value|nonce)=", word) else [word])
+        part
+        for word in words
+        for part in (word.split("=", 1) if re.match("--(leg|value|nonce|salt)=", word) else [word])
     ]
     starts = [index for index, word in enumerate(words) if word == "--leg"]
     if starts[:1] != [0]:
@@ -174,11 +176,12 @@ def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Leg]:
 
 
 def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
+    from sequencer.api.contracts import CREATE2_DEPLOYER
     from sequencer.sdk.abi import parse_argument
     from sequencer.sdk.evm import Call
 
     options: dict[str, int] = {}
-    for name, kind in (("value", "uint256"), ("nonce", "uint64")):
+    for name, kind in (("value", "uint256"), ("nonce", "uint64"), ("salt", "uint256")):
         if f"--{name}" in words[:-1]:
             index = words.index(f"--{name}")
             options[name], words = parse_argument(kind, words[index + 1]), words[:index] + words[index + 2 :]
@@ -188,7 +191,11 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
         raise LocalError(f"expected {_LEG_USAGE}, got {' '.join(words)!r}")
     rollup, target, *texts = words
     needs_code = False
-    if is_creation:
+    if "salt" in options:
+        if not is_creation:
+            raise LocalError("--salt: applies only to --create")
+        to, data = CREATE2_DEPLOYER, options["salt"].to_bytes(32) + _make_initcode(target, texts)
+    elif is_creation:
         to, data = b"", _make_initcode(target, texts)
     elif len(texts) <= 1 and (calldata := texts[0] if texts else "0x").startswith("0x"):
         to, data = parse_argument("address", target), parse_argument("bytes", calldata)
@@ -266,6 +273,7 @@ def _run_and_print(
 
 
 def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Call], as_json: bool) -> None:
+    from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
     from sequencer.api.errors import explain_abort
 
     item, status = outcome.item, "committed" if outcome.is_committed else "aborted"
@@ -284,6 +292,8 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
     for leg, transaction in zip(legs, item.transactions if item and outcome.is_committed else (), strict=False):
         if transaction.created_address:
             leg["contract"] = "0x" + transaction.created_address.hex()
+        elif transaction.to == CREATE2_DEPLOYER and len(data := transaction.data) >= 32:
+            leg["contract"] = "0x" + compute_create2_address(data[:32], data[32:]).hex()
     encryption = {}
     if outcome.encrypted is not None:
         encryption = {"encrypted_id": "0x" + outcome.encrypted.signed.id.hex(), "fee": str(outcome.encrypted.fee)}

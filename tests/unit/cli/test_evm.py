@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.cli.evm import parse_legs
 from sequencer.cli.main import main
 from sequencer.sdk.abi import encode_call
@@ -33,6 +34,13 @@ def test_creation_appends_constructor_arguments_to_the_artifact(bytecode: object
     assert leg.call == Call("a", b"", b"\x60\x00" + encode_call("f((uint8,bool)[])", [(7, True)])[4:], key=KEY)
 
 
+def test_creation_with_a_salt_goes_through_the_create2_deployer() -> None:
+    plain, salted = parse_legs(
+        ["--leg", "a", "--create", "Mailbox", "--leg", "a", "--create", "Mailbox", "--salt", "0x12"], KEY, None
+    )
+    assert salted.call == Call("a", CREATE2_DEPLOYER, (0x12).to_bytes(32) + plain.call.data, key=KEY)
+
+
 @pytest.mark.parametrize(
     "tail",
     [
@@ -45,6 +53,7 @@ def test_creation_appends_constructor_arguments_to_the_artifact(bytecode: object
         "--create",
         "--create X",
         "--create Token 1",
+        "TO --salt 1",
     ],
 )
 def test_malformed_leg_is_named(tail: str, capsys: pytest.CaptureFixture[str]) -> None:
