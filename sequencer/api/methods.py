@@ -213,6 +213,13 @@ class OutcomeProofParams(_ProofParams, frozen=True, tag="outcome"):
     id: Hex32
 
 
+class EffectsProofParams(_ProofParams, frozen=True, tag="effects"):
+    """Proves the receipts of an Ethereum transaction on its own chain and on every chain that its calls changed."""
+
+    id: Hex32
+    """The hash of the transaction, or of one of its system transactions."""
+
+
 class InclusionProofParams(_ProofParams, frozen=True, tag="inclusion"):
     """Proves the position of an item and its legs in a block, whatever the outcome."""
 
@@ -254,6 +261,7 @@ ValueProofParams: TypeAlias = StateProofParams | SequenceProofParams | FeeBalanc
 ProofParams: TypeAlias = (
     ValueProofParams
     | OutcomeProofParams
+    | EffectsProofParams
     | InclusionProofParams
     | ListProofParams
     | MessageProofParams

@@ -25,6 +25,7 @@ from sequencer.protocol.errors import DecodeError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "outcome": (("id",), ()),
+    "effects": (("id",), ()),
     "inclusion": (("id",), ()),
     "list": (("rollup",), ("height",)),
     "state": (("rollup", "key"), ("height",)),
@@ -112,6 +113,7 @@ def get(
 
     \b
     outcome      A bundle committed or aborted      --id
+    effects      A transaction's logs on all chains --id
     inclusion    A block contains an item           --id
     list         All items of a rollup in a block   --rollup
     state        A key's value or absence           --rollup --key
@@ -134,7 +136,7 @@ def get(
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     response = call_node(url, "seq_getProof", request)
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
-    shown = (*response, "epoch", "balances", "total") if kind == "solvency" else response
+    shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
 

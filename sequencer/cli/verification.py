@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from sequencer.api.encoding import from_json, parse_json, read_hex
+from sequencer.api.encoding import from_json, parse_json, read_hex, to_json
 from sequencer.api.results import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
@@ -29,6 +29,7 @@ from sequencer.protocol.light import (
     TrustExpiredError,
     VerifiedAbsence,
     VerifiedCertificate,
+    VerifiedEffects,
     VerifiedFile,
     VerifiedInclusion,
     VerifiedList,
@@ -213,6 +214,8 @@ def _describe(proof: VerifiedFile, light: LightClient) -> dict[str, object]:
         return {"proves": "absence", "rollups": rollups, "height": proof.height, **certified}
     if isinstance(proof, VerifiedMessage):
         return {"proves": "message", **_describe_message(proof, genesis), **certified}
+    if isinstance(proof, VerifiedEffects):
+        return {"proves": "effects", **_describe_effects(proof, genesis), **certified}
     if isinstance(proof, VerifiedSolvency):
         return {"proves": "solvency", **_describe_solvency(proof, genesis), **certified}
     return {"proves": "state", **_describe_state(proof, genesis), **certified}
@@ -234,6 +237,22 @@ def _describe_receipt(proof: VerifiedReceipt, genesis: Genesis) -> dict[str, obj
 def _describe_legs(proof: VerifiedReceipt | VerifiedInclusion, genesis: Genesis) -> dict[str, object]:
     hashes = ["0x" + digest.hex() for digest in get_transaction_hashes(proof, genesis)]
     return {"rollups": _rollup_names(proof.rollups, genesis), **({"transactions": hashes} if hashes else {})}
+
+
+def _describe_effects(proof: VerifiedEffects, genesis: Genesis) -> dict[str, object]:
+    return {
+        "height": proof.height,
+        "transactions": ["0x" + each.transaction_hash.hex() for each in proof.effects],
+        "effects": [
+            {
+                "rollup": _rollup_name(each.rollup, genesis),
+                "block": each.block_number,
+                "status": int(each.is_success),
+                "logs": [to_json(log._asdict()) for log in each.logs],
+            }
+            for each in proof.effects
+        ],
+    }
 
 
 def _describe_inclusion(proof: VerifiedInclusion, genesis: Genesis) -> dict[str, object]:

@@ -18,6 +18,7 @@ from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, Comm
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH, decode
 from sequencer.protocol.crypto.merkle import MerkleTree
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf, get_envelope_kind
@@ -28,6 +29,8 @@ from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.results.proofs import (
     MAX_PROOF_FILE_BYTES,
     AbsenceProof,
+    CommittedEvmBlock,
+    EffectsProof,
     InclusionProof,
     LegInclusion,
     ListProof,
@@ -238,6 +241,32 @@ def build_message_proof(
     raise LocalError(
         f"the message is not under its source's outbox root at height {executed.header.height}", check="message"
     )
+
+
+def build_effects_proof(
+    executed: ExecutedBlock, later: Sequence[Commitment], certificate: CommitmentCertificate, digest: Digest
+) -> bytes:
+    """Prove the receipts of an Ethereum transaction on all chains. A system transaction stands for its source.
+
+    Raises:
+        LocalError: The height has no such transaction, or its EVM blocks do not fit in a file.
+    """
+    included = (each for block in executed.evm_blocks for each in block.transactions if each.hash == digest)
+    if (found := next(included, None)) is None:
+        raise LocalError("the id is not the hash of an included Ethereum transaction; for a bundle, pass that of a leg")
+    if (system := SystemTransaction.parse(found.raw)) is not None:
+        digest = system.source_hash
+    blocks = tuple(
+        CommittedEvmBlock(
+            block.encoded_header, tuple(each.raw for each in block.transactions), tuple(block.encode_receipts())
+        )
+        for block in sorted(executed.evm_blocks, key=lambda block: block.rollup)
+    )
+    chain = make_certified_chain((executed.commitment, *later), certificate)
+    if len(data := EffectsProof(chain, digest, executed.exec_entries, blocks).to_bytes()) > MAX_PROOF_FILE_BYTES:
+        problem = f"the EVM blocks of height {executed.header.height} do not fit in a proof file"
+        raise LocalError(f"{problem}; prove the outcome, and the state of each rollup at that height")
+    return data
 
 
 def list_decisions(executed: ExecutedBlock, rollup: RollupId) -> list[Decision]:

@@ -11,6 +11,7 @@ from sequencer.protocol.items.attestation import VerdictAttestation
 from sequencer.protocol.light import (
     VerifiedAbsence,
     VerifiedCertificate,
+    VerifiedEffects,
     VerifiedFile,
     VerifiedInclusion,
     VerifiedList,
@@ -35,6 +36,8 @@ def check_matches_request(proven: VerifiedFile, request: methods.ProofParams, ge
             matches = {"rollup": state.namespace == rollup, "key": state.key == make_fee_balance_key(address)}
         case methods.OutcomeProofParams(item_id), VerifiedReceipt() as receipt:
             matches = {"id": item_id in (receipt.bundle_id, *get_transaction_hashes(receipt, genesis))}
+        case methods.EffectsProofParams(digest), VerifiedEffects(effects=effects):
+            matches = {"id": any(effect.transaction_hash == digest for effect in effects)}
         case methods.InclusionProofParams(item_id), VerifiedInclusion() as inclusion:
             matches = {"id": item_id in (inclusion.item_id, *get_transaction_hashes(inclusion, genesis))}
         case methods.ListProofParams(), VerifiedList(namespace=namespace):

@@ -7,8 +7,13 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Annotated, Any, ClassVar, TypeAlias
 
+import rlp
+from eth_hash.auto import keccak
+
 from sequencer_spec.claims import ETHER, ClaimKind, ClaimProof, compute_claim_id, encode_asset_entry
 from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, is_ascending, require
+from sequencer_spec.evm_calls import encode_system_transaction
+from sequencer_spec.evm_execution import Header, compute_trie_root
 from sequencer_spec.execution.claims import compute_supplies
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.item_checks import RejectedError, check_certificate
@@ -20,7 +25,7 @@ from sequencer_spec.types.attestation import Attestation, ExecutorBitmap, Execut
 from sequencer_spec.types.bundle import Deps, Leg
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, EnvelopeLeaf, ExecutionEntry, LegLeaf
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import EVM_VM, Genesis, RollupKind
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import (
     MAX_LEGS,
@@ -282,6 +287,62 @@ class MessageProof:
         require(outbox_root is not None, "the message's path is malformed")
         entry = (self.message.source, self.resolved_height, self.state_root, self.receipt_root, outbox_root)
         _verify_execution_entry(entry, self.entry_path, self.chain.verify(genesis))
+
+
+@dataclass(frozen=True)
+class CommittedEvmBlock:
+    """An EVM block in Ethereum's encodings."""
+
+    header: bytes
+    transactions: tuple[bytes, ...]
+    receipts: tuple[bytes, ...]
+
+
+@dataclass(frozen=True)
+class EffectsProof:
+    """These are the receipts of an Ethereum transaction and of all its system transactions (A46)."""
+
+    KIND: ClassVar = "ssq-effects-1"
+    chain: CertifiedChain
+    transaction_hash: Digest
+    entries: tuple[ExecutionEntry, ...]
+    blocks: tuple[CommittedEvmBlock, ...]
+
+    def verify(self, genesis: Genesis) -> None:
+        exec_root = self.chain.verify(genesis).exec_root
+        require(compute_root([encode(entry) for entry in self.entries]) == exec_root, "the entries have another root")
+        hashes = [keccak(block.header) for block in self.blocks]
+        require(hashes == list(self._map_sealed(genesis).values()), "the height sealed other blocks")
+        for block in self.blocks:
+            header = Header(*rlp.decode(block.header))
+            require(all(block.transactions + block.receipts), "a transaction or a receipt is empty")
+            require(compute_trie_root(block.transactions) == header.transactions_root, "the transactions are wrong")
+            require(compute_trie_root(block.receipts) == header.receipts_root, "the receipts are wrong")
+        require(bool(self.list_transactions(genesis)), "no block has such an ordinary transaction")
+
+    def _map_sealed(self, genesis: Genesis) -> dict[int, Digest]:
+        """Return the hash of the block that each chain sealed, by chain id."""
+        embedded = (each for each in genesis.rollups if each.vm == EVM_VM and each.kind is RollupKind.EMBEDDED)
+        chain_ids = {each.id: each.chain_id for each in embedded}
+        sealed = (each for each in self.entries if each.namespace in chain_ids)
+        return {
+            chain_ids[each.namespace]: each.receipt_root for each in sealed if each.receipt_root != compute_root([])
+        }
+
+    def list_transactions(self, genesis: Genesis) -> list[Digest]:
+        """Return the hash of the transaction followed by those of its system transactions, or none if it is absent."""
+        chains = zip(self._map_sealed(genesis), self.blocks, strict=True)
+        hashes = {chain_id: list(map(keccak, block.transactions)) for chain_id, block in chains}
+
+        def list_system_transactions(source: int, digest: Digest) -> list[Digest]:
+            candidates = ((key, keccak(encode_system_transaction(key, source, digest))) for key in hashes)
+            return [candidate for key, candidate in candidates if candidate in hashes[key]]
+
+        system = [found for key in hashes for each in hashes[key] for found in list_system_transactions(key, each)]
+        for source, own in hashes.items():
+            if self.transaction_hash in own and self.transaction_hash not in system:
+                return [self.transaction_hash, *list_system_transactions(source, self.transaction_hash)]
+        return []
 
 
 @dataclass(frozen=True)

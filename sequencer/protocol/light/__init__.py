@@ -7,6 +7,7 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
 `verify_trusted`, which also applies the trusting period.
 
     receipts       The position and outcome of an item.
+    effects        The receipts of an Ethereum transaction on every chain that it changed.
     lists          All items of a rollup in a block, or their absence.
     data           The entries that a data rollup published at a height. These proofs are streamed, not files.
     state          The value of a state key, or a message in a rollup's outbox.
@@ -32,6 +33,7 @@ from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.light.certificates import VerifiedCertificate, verify_certificate
 from sequencer.protocol.light.chain import VerifiedBlock
 from sequencer.protocol.light.client import ForkError, LightClient, TrustExpiredError
+from sequencer.protocol.light.effects import VerifiedEffects, verify_effects
 from sequencer.protocol.light.evidence import EvidenceSummary, describe_evidence, verify_evidence
 from sequencer.protocol.light.lists import VerifiedAbsence, VerifiedList, verify_absence, verify_list, verify_not_listed
 from sequencer.protocol.light.receipts import VerifiedInclusion, VerifiedReceipt, verify_inclusion, verify_receipt
@@ -41,6 +43,7 @@ from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.results.proofs import (
     ABSENCE_FORMAT,
     CERTIFICATE_FORMAT,
+    EFFECTS_FORMAT,
     INCLUSION_FORMAT,
     LIST_FORMAT,
     MESSAGE_FORMAT,
@@ -58,6 +61,7 @@ __all__ = [
     "TrustedEpoch",
     "VerifiedAbsence",
     "VerifiedCertificate",
+    "VerifiedEffects",
     "VerifiedFile",
     "VerifiedInclusion",
     "VerifiedList",
@@ -68,6 +72,7 @@ __all__ = [
     "describe_evidence",
     "verify_absence",
     "verify_certificate",
+    "verify_effects",
     "verify_evidence",
     "verify_file",
     "verify_inclusion",
@@ -87,6 +92,7 @@ VerifiedFile: TypeAlias = (
     | VerifiedAbsence
     | VerifiedState
     | VerifiedMessage
+    | VerifiedEffects
     | VerifiedSolvency
     | VerifiedCertificate
     | EvidenceSummary
@@ -102,6 +108,7 @@ _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
     ABSENCE_FORMAT: verify_absence,
     STATE_PROOF_FORMAT: verify_state_proof,
     MESSAGE_FORMAT: verify_message,
+    EFFECTS_FORMAT: verify_effects,
     SOLVENCY_PROOF_FORMAT: verify_solvency,
     CERTIFICATE_FORMAT: lambda data, genesis, verifier, _: verify_certificate(data, genesis, verifier),
     EVIDENCE_FORMAT: verify_evidence,

@@ -29,6 +29,7 @@ INCLUSION_FORMAT = "ssq-inclusion-1"
 LIST_FORMAT = "ssq-list-1"
 ABSENCE_FORMAT = "ssq-absence-1"
 MESSAGE_FORMAT = "ssq-message-1"
+EFFECTS_FORMAT = "ssq-effects-1"
 CERTIFICATE_FORMAT = "ssq-certificate-1"
 
 MAX_PROOF_FILE_BYTES = 4 << 20
@@ -165,6 +166,25 @@ class MessageProof(ProofFile, frozen=True, tag=MESSAGE_FORMAT):
         return self.entry_path.compute_root(
             ExecutionEntry(self.message.source, self.resolved_height, *roots).to_bytes()
         )
+
+
+class CommittedEvmBlock(WireStruct, frozen=True):
+    """The parts of an EVM block that its hash commits to, in Ethereum's encodings."""
+
+    header: bytes
+    transactions: tuple[bytes, ...]
+    receipts: tuple[bytes, ...]
+
+
+class EffectsProof(ProofFile, frozen=True, tag=EFFECTS_FORMAT):
+    """Proves the receipts of an Ethereum transaction and of all its system transactions (A46)."""
+
+    chain: CertifiedChain
+    transaction_hash: Digest
+    entries: tuple[ExecutionEntry, ...]
+    """All leaves under the exec root."""
+    blocks: tuple[CommittedEvmBlock, ...]
+    """The block of each embedded EVM rollup that sealed one, in the order of `entries`."""
 
 
 class _CertificateFile(ProofFile, frozen=True, tag=CERTIFICATE_FORMAT):

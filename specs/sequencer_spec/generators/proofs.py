@@ -4,8 +4,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeAlias
 
+import rlp
+from eth_hash.auto import keccak
+
 from sequencer_spec.encoding import decode, encode, to_array
 from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.evm_calls import encode_system_transaction
+from sequencer_spec.evm_execution import Header, compute_trie_root
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, MESSAGE, fill, make_leg, to_wire
@@ -17,7 +22,9 @@ from sequencer_spec.proofs import (
     CertificateFile,
     CertifiedChain,
     CommittedBundle,
+    CommittedEvmBlock,
     DataProof,
+    EffectsProof,
     EntryProof,
     InclusionProof,
     KeyProof,
@@ -298,6 +305,44 @@ def _list_messages() -> tuple[Rows, Rows]:
     ]
 
 
+def _list_effects() -> tuple[Rows, Rows]:
+    def make_receipt(*logs: object) -> bytes:
+        return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
+
+    def seal(raw: bytes) -> CommittedEvmBlock:
+        receipt = make_receipt([bytes(20), [fill(1)], b"data"])
+        header = Header(transactions_root=compute_trie_root([raw]), receipts_root=compute_trie_root([receipt]))
+        return CommittedEvmBlock(rlp.encode(header), (raw,), (receipt,))
+
+    def prove(*blocks: CommittedEvmBlock) -> EffectsProof:
+        rollups = (each.id for each in GENESIS.rollups if each.chain_id in (901, 902))
+        roots = {key: keccak(block.header) for key, block in zip(rollups, blocks, strict=False)}
+        entries = tuple(ExecutionEntry(key, 5, fill(0), roots.get(key, EMPTY_ROOT), EMPTY_ROOT) for key in range(8))
+        return EffectsProof(_certify([_make_commitment(exec_root=_compute_root(entries))]), digest, entries, blocks)
+
+    def forge(**changes: Any) -> EffectsProof:
+        return replace(good, blocks=(source, replace(remote, **changes)))
+
+    digest = keccak(TRANSACTIONS[0].raw)
+    system = encode_system_transaction(902, 901, digest)
+    source, remote = seal(TRANSACTIONS[0].raw), seal(system)
+    good = prove(source, remote)
+    return [
+        ("A transaction that changed another chain", "28 29 30 31", good),
+        ("A transaction at whose height the other chain sealed no block", "29", prove(source)),
+        ("A transaction that did not change the other chain's block", "31", prove(source, seal(TRANSACTIONS[1].raw))),
+    ], [
+        ("Effects whose entries hide a block", "28", replace(prove(source), chain=good.chain)),
+        ("Effects that omit the other chain's block", "29", replace(good, blocks=(source,))),
+        ("Effects whose blocks are swapped", "29", replace(good, blocks=(remote, source))),
+        ("Effects that omit a log", "30", forge(receipts=(make_receipt(),))),
+        ("Effects that replace the system transaction", "30", forge(transactions=(TRANSACTIONS[1].raw,))),
+        ("Effects with an empty transaction", "30", forge(transactions=(system, b""))),
+        ("Effects of an absent transaction", "31", replace(good, transaction_hash=fill(7))),
+        ("Effects of a system transaction", "31", replace(good, transaction_hash=keccak(system))),
+    ]
+
+
 def _list_certificates() -> tuple[Rows, Rows]:
     verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
 
@@ -453,6 +498,13 @@ HANDLERS = [
         "height (decimal) and message_id.",
         lambda proof, _: {"message_id": to_hex(proof.message.id)},
         _list_messages,
+    ),
+    _make_handler(
+        "effects_proof",
+        EffectsProof,
+        "height (decimal), and transactions (the hash of the transaction, then those of its system transactions).",
+        lambda proof, genesis: {"transactions": [to_hex(each) for each in proof.list_transactions(genesis)]},
+        _list_effects,
     ),
     _make_handler(
         "executor_certificate",

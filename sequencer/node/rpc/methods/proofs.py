@@ -17,17 +17,20 @@ from sequencer.api.errors import ErrorCode, RpcError, explain_unknown_id
 from sequencer.api.results import NextCommitteeResponse, ProofResponse
 from sequencer.api.transactions import read_rollup
 from sequencer.execution.proofs import (
+    build_effects_proof,
     build_inclusion_proof,
     build_list_proof,
     build_message_proof,
     build_state_proof_file,
 )
+from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import BLOCKS_PER_READ, raise_not_found
 from sequencer.node.rpc.methods.claims import prove_solvency
 from sequencer.node.runtime.recent_blocks import BlockRecord
 from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.item import ItemKind, decode_certificate_item
 from sequencer.protocol.items.leaves import get_envelope_kind
@@ -73,6 +76,8 @@ async def get_proof(call: CallContext, params: methods.ProofParams) -> ProofResp
             return await _prove_value(call, height, backend.get_executed_state().prove_fee_balance(height, address))
         case methods.OutcomeProofParams():
             return await _prove_outcome(call, params.id)
+        case methods.EffectsProofParams():
+            return await _prove_effects(call, params.id)
         case methods.InclusionProofParams():
             return await _prove_inclusion(call, params.id)
         case methods.ListProofParams():
@@ -114,6 +119,17 @@ async def _prove_outcome(call: CallContext, bundle_id: Digest) -> ProofResponse:
         await _find_item(call, bundle_id)  # An unknown id has its own error, which mentions pruning.
         raise _not_found("this node has no certified outcome for this id")
     return ProofResponse(receipt)
+
+
+async def _prove_effects(call: CallContext, digest: Digest) -> ProofResponse:
+    height, _ = await _find_item(call, digest)
+    certified = await _get_certified_block(call, height)
+    _charge_for_legs(call, certified.block)
+    try:
+        proof = await run_metered_thread(lambda: build_effects_proof(*certified, digest))
+    except LocalError as error:
+        raise _not_found(str(error)) from None
+    return ProofResponse(proof, height, certified.certificate.height)
 
 
 async def _prove_inclusion(call: CallContext, item_id: Digest) -> ProofResponse:

@@ -155,6 +155,8 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
         case light.VerifiedState():
             facts = {"namespace": proven.namespace, "key": proven.key, "value": state_value_to_json(proven.value)}
             facts["resolved_height"] = str(proven.resolved_height)
+        case light.VerifiedEffects():
+            facts = {"transactions": [to_hex(each.transaction_hash) for each in proven.effects]}
         case light.VerifiedMessage():
             facts = {"message_id": to_hex(proven.message.id)}
     return {"height": str(proven.height), **facts}
@@ -258,6 +260,7 @@ _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "absence_proof": partial(_verify_file, light.verify_absence),
     "state_proof": partial(_verify_file, light.verify_state_proof),
     "message_proof": partial(_verify_file, light.verify_message),
+    "effects_proof": partial(_verify_file, light.verify_effects),
     "executor_certificate": partial(_verify_file, light.verify_certificate),
     "evidence": partial(_verify_file, light.verify_evidence),
     "data_proof": _verify_data,
