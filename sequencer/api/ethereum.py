@@ -418,6 +418,13 @@ class LogFields(TypedDict):
     data: Hex
 
 
+class RemoteLogs(TypedDict):
+    """The logs that a transaction emits on another chain."""
+
+    chainId: QuantityText
+    logs: list[LogFields]
+
+
 class SimulatedLeg(LegOutcome):
     """A leg of a simulated bundle."""
 
@@ -428,6 +435,8 @@ class SimulatedLeg(LegOutcome):
     """The leg's gas limit or, if it has none, a limit that gives the same outcome."""
     output: Hex
     logs: list[LogFields]
+    remoteLogs: NotRequired[list[RemoteLogs]]
+    """One entry for each other chain that the leg changes through cross-chain calls."""
 
 
 class SimulatedBundle(TypedDict):

@@ -9,11 +9,13 @@ from typing import Any, NamedTuple, TypeAlias
 from sequencer.api.encoding import to_hex
 from sequencer.cli.abi_decoder import AbiDecoder, format_bytes
 from sequencer.cli.bundle_trace import escape, list_ethereum_legs
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 
 _TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True}}
+_NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
 _Frame: TypeAlias = Mapping[str, Any]
 """A call in the format of geth's `callTracer`."""
 
@@ -70,6 +72,8 @@ def format_tree(legs: Sequence[TracedLeg], is_committed: bool, decoder: AbiDecod
 class _Node:
     text: str
     children: list[_Node] = field(default_factory=list)
+    chain_id: str | None = None
+    """The chain of a call, if its leg ran on several."""
 
 
 class _Message(NamedTuple):
@@ -107,7 +111,10 @@ class _TreeBuilder:
             elif "ending" in step:
                 parent.children.append(_Node(step["ending"]))
             else:
-                parent.children.append(node := _Node(self._describe_call(step)))
+                node = _Node(self._describe_call(step), chain_id=step.get("chainId"))
+                if parent.chain_id not in (None, node.chain_id):
+                    node.text = f"on chain {int(step['chainId'], 16)}: {node.text}"
+                parent.children.append(node)
                 stack += [(node, each) for each in reversed(self._list_steps(step))]
         return root
 
@@ -124,7 +131,7 @@ class _TreeBuilder:
 
     def _describe_call(self, frame: _Frame) -> str:
         kind, data, value = frame["type"].lower(), _read_hex(frame, "input"), int(frame.get("value", "0x0"), 16)
-        target = "Mailbox" if frame.get("to") == to_hex(MAILBOX_ADDRESS) else frame.get("to", "a contract")
+        target = _NAMES.get(frame.get("to", ""), frame.get("to", "a contract"))
         if kind.startswith("create"):
             text = f"{kind} {target} from {len(data)} bytes of initcode"
         elif call := self._decoder.describe_call(data):

@@ -314,7 +314,7 @@ class Coordinator:
             return self._start_delivery(index, self._table.make_delivery_item(message, self._block, index), message)
         elif entry.gwei and entry.rollup in self.evm.vms and entry.evm_address is not None:
             self._system.add(reserves.make_reserve_key(entry.rollup, ETHER), entry.gwei)
-            growth = self.evm.vms[entry.rollup].deposit(entry.evm_address, entry.gwei * WEI_PER_GWEI)
+            growth = self.evm.deposit(entry.rollup, entry.evm_address, entry.gwei * WEI_PER_GWEI)
             self._system.add(make_size_key(entry.rollup), growth)
         else:
             inbox.return_deposit(self._system, entry)

@@ -6,9 +6,12 @@ in slices. Its writes are tentative until the last slice, and no journal may be 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from itertools import count
 from typing import NamedTuple
+
+from msgspec import structs
 
 from sequencer.execution.atomicity import gas_budget
 from sequencer.execution.atomicity.development.settings import read_settings
@@ -16,6 +19,7 @@ from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, Executi
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
+from sequencer.protocol.ethereum.block_inputs import Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
@@ -61,6 +65,8 @@ class EvmRunner:
         self.system = system
         self.vms = {rollup: vm for rollup, vm in vms.items() if isinstance(vm, EvmVM)}
         self._chains = {vm.rollup.chain_id: vm for vm in self.vms.values()}
+        self._steps = count()
+        self._linked: set[EvmVM] = set()
         self.is_suspended = False
         """Whether the block has a test control, and so admits no Ethereum transaction (A44)."""
 
@@ -125,6 +131,11 @@ class EvmRunner:
                 return Rejection(Reason.GAS_FULL, "item")
         return None
 
+    def deposit(self, rollup: RollupId, address: bytes, wei: int) -> int:
+        """Credit ether from the L1, and return the state's growth (B5)."""
+        self.vms[rollup].inputs.steps.append(next(self._steps))
+        return self.vms[rollup].deposit(address, wei)
+
     def apply(self, bundle: EvmBundle, is_decrypted: bool = False) -> Sliced[EvmResult]:
         """Run an admitted bundle. If it aborts, every leg consumes its nonce and pays, and nothing else changes.
 
@@ -156,10 +167,13 @@ class EvmRunner:
         receipts = []
         for index, transaction in enumerate(bundle.transactions):
             execution = executions[index] if index < len(executions) else None
-            receipts.append(_make_receipt(bundle, transaction, execution, outcome is COMMIT, charged[index]))
-            yield from self.vms[bundle.rollups[index]].include(receipts[-1])
+            receipt = _make_receipt(bundle, transaction, execution, outcome is COMMIT, charged[index])
+            vm = self.vms[bundle.rollups[index]]
             if execution and execution.remote_logs and outcome is COMMIT:
-                yield from self._include_system_transactions(bundle, index, execution)
+                receipt = yield from self._include_system_transactions(vm.rollup.chain_id, receipt, execution)
+            receipts.append(receipt)
+            vm.inputs.steps.append(next(self._steps))
+            yield from vm.include(receipt)
         return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
 
     def _join(self, checkpoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
@@ -168,14 +182,28 @@ class EvmRunner:
             return None
         # mutant: evm_abort_keeps_remote_writes
         checkpoints.setdefault(vm, vm.checkpoint())
+        self._link(checkpoints)
         return vm, vm.get_environment(self.evm_block)
 
-    def _include_system_transactions(self, bundle: EvmBundle, index: int, execution: Execution) -> Sliced[None]:
-        leg, source = bundle.transactions[index], self.vms[bundle.rollups[index]].rollup.chain_id
-        sender = compute_alias(source, leg.sender)
+    def _link(self, vms: Iterable[EvmVM]) -> None:
+        """Record that a replay of this height needs these chains together."""
+        self._linked.update(vms)
+        linkage = Linkage(*self.evm_block, frozenset(vm.rollup.chain_id for vm in self._linked))
+        for vm in self._linked:
+            vm.inputs.linkage = linkage
+
+    def _include_system_transactions(
+        self, source: int, leg: IncludedTransaction, execution: Execution
+    ) -> Sliced[IncludedTransaction]:
+        """Record a leg of the chain `source` on the other chains that it changed, and return it with links to those."""
+        sender, links = compute_alias(source, leg.sender), []
         for chain_id, logs in execution.remote_logs:
-            raw = SystemTransaction(chain_id, source, leg.hash).raw
-            yield from self._chains[chain_id].include(IncludedTransaction(raw, sender, bundle.id, True, 0, logs, b""))
+            system = SystemTransaction(chain_id, source, leg.hash)
+            links.append((chain_id, system.hash))
+            yield from self._chains[chain_id].include(
+                IncludedTransaction(system.raw, sender, leg.item_id, True, 0, logs, b"")
+            )
+        return structs.replace(leg, remote_transactions=tuple(links))
 
     def _run_legs(
         self, bundle: EvmBundle, executions: list[Execution], find_chain: ChainFinder

@@ -332,9 +332,10 @@ class ExecutionEngine(ExecutedState):
         version = self._make_version(run, sealed)
         for rollup, vm in self._coordinator.evm.vms.items():
             if len(vm.sealed) == 1:
-                self.evm_histories[rollup].append(version.states[rollup], vm.inputs)
+                self.evm_histories[rollup].append(version.states[rollup], vm.inputs, run.header.height)
             elif version.states[rollup].root != self._latest.states[rollup].root:
-                self.evm_histories[rollup] = EvmHistory(version.states[rollup])  # A test control has intervened.
+                # A test control has intervened.
+                self.evm_histories[rollup] = EvmHistory(version.states[rollup], run.header.height)
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(

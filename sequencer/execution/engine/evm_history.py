@@ -8,14 +8,16 @@ keeps its header and derives its state on demand.
 from __future__ import annotations
 
 import zlib
+from array import array
 from bisect import bisect_right
 from collections import deque
 from dataclasses import dataclass, field
 
-from sequencer.protocol.ethereum.block import Header
+from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import BLOCK_HASHES, HEAD_KEY, make_block_hash_key, read_bytes, read_head
+from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.state_tree import StateTree
 
 MAX_BLOCKS = 256
@@ -26,7 +28,7 @@ MAX_BYTES = 32 << 20
 """The memory for tree nodes that only older blocks use, and for inputs and headers. An idle day takes about 18 MB."""
 MAX_EMPTY_RUN = 4_096
 """After this many empty blocks, the next one's state is stored, so that an idle history can shrink in steps."""
-_HEADER_OVERHEAD_BYTES = 48
+_HEADER_OVERHEAD_BYTES = 56
 
 
 @dataclass(slots=True)
@@ -38,6 +40,8 @@ class _Run:
     inputs: BlockInputs
     size: int
     """The memory that a replay of the block needs: its inputs, and the nodes of its parent's state that it replaced."""
+    heights: array[int]
+    """The sequencer's height that produced the block's state, followed by those of the empty blocks."""
     empty_size: int = 0
     """The memory that the empty blocks need."""
     headers: list[bytes] = field(default_factory=list)
@@ -47,28 +51,31 @@ class _Run:
 class EvmHistory:
     """The state after each of one rollup's latest blocks."""
 
-    def __init__(self, state: StateTree) -> None:
+    def __init__(self, state: StateTree, height: Height) -> None:
         self._newest = read_head(state).number
-        self._runs = deque([_Run(self._newest, state, BlockInputs(), 0)])
+        self._runs = deque([_Run(self._newest, state, BlockInputs(), 0, array("Q", [height]))])
         self._latest = deque([state], MIN_BLOCKS)
         """The states that most queries ask for, whether or not their blocks are empty."""
         self._size = 0
         self._derived: tuple[int, StateTree] | None = None
 
-    def append(self, state: StateTree, inputs: BlockInputs) -> None:
-        """Add the state after the next block, and that block's inputs."""
+    def append(self, state: StateTree, inputs: BlockInputs, height: Height) -> None:
+        """Add the state after the next block, that block's inputs, and the height that sealed it."""
         parent, run = self._latest[-1], self._runs[-1]
         size = state.replaced_bytes - parent.replaced_bytes
         self._newest += 1
         self._latest.append(state)
-        if read_head(state).state_root == parent.root and len(run.headers) < MAX_EMPTY_RUN:
+        head = read_head(state)  # A system transaction that only has logs leaves the state as it is.
+        is_empty = (head.state_root, head.transactions_root) == (parent.root, EMPTY_LIST_ROOT)
+        if is_empty and len(run.headers) < MAX_EMPTY_RUN:
             run.headers.append(zlib.compress(read_bytes(state, HEAD_KEY), 1))
+            run.heights.append(height)
             # Later empty blocks replace only nodes that earlier ones have created, and that nothing retains.
             size = size * (len(run.headers) <= BLOCK_HASHES) + len(run.headers[-1]) + _HEADER_OVERHEAD_BYTES
             run.empty_size += size
         else:
             size += inputs.measure()
-            self._runs.append(_Run(self._newest, state, inputs, size))
+            self._runs.append(_Run(self._newest, state, inputs, size, array("Q", [height])))
         self._size += size
         while len(self._runs) > 1 and self._should_evict():
             self._size -= self._runs.popleft().empty_size + self._runs[0].size
@@ -85,6 +92,20 @@ class EvmHistory:
 
     def _find_run(self, number: int) -> _Run:
         return self._runs[bisect_right(self._runs, number, key=lambda run: run.number) - 1]
+
+    def get_height(self, number: int) -> Height | None:
+        """Return the height that produced a block's state, or None if the block is not retained."""
+        if number not in self.numbers:
+            return None
+        run = self._find_run(number)
+        return run.heights[number - run.number]
+
+    def get_at(self, height: Height) -> StateTree | None:
+        """Return the state after one of the sequencer's heights, or None if it is not retained."""
+        if (index := bisect_right(self._runs, height, key=lambda run: run.heights[0])) == 0:
+            return None
+        run = self._runs[index - 1]
+        return self.get(run.number + bisect_right(run.heights, height) - 1)
 
     def get_header(self, number: int) -> Header | None:
         """Return a block's header, or None if the block is not retained."""

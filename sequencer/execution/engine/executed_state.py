@@ -19,7 +19,13 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room, make_size_key
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
-from sequencer.execution.engine.history import StateListing, StateReading, StateVersion, VersionHistory
+from sequencer.execution.engine.history import (
+    HeightNotRetainedError,
+    StateListing,
+    StateReading,
+    StateVersion,
+    VersionHistory,
+)
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
@@ -65,7 +71,7 @@ class ExecutedState:
             self._window.append(height)
         self._explanations = ExplanationTable()
         self._admission_runner: EvmRunner | None = None
-        self.evm_histories = {rollup: EvmHistory(version.states[rollup]) for rollup in config.evm_rollups}
+        self.evm_histories = {rollup: EvmHistory(version.states[rollup], self.height) for rollup in config.evm_rollups}
         """The recent states of each embedded EVM rollup."""
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
@@ -132,6 +138,13 @@ class ExecutedState:
     def get_state(self, rollup: RollupId) -> StateTree:
         """Return a rollup's latest state, which excludes the effects of pending items."""
         return self._latest.get_state(rollup)
+
+    def find_evm_state(self, rollup: RollupId, height: Height) -> StateTree | None:
+        """Return an embedded EVM rollup's state after a height, or None if it is not retained."""
+        try:
+            return self._history.get(height).get_state(rollup)
+        except HeightNotRetainedError:
+            return self.evm_histories[rollup].get_at(height)
 
     def get_resolved_height(self, rollup: RollupId) -> Height:
         """Return the greatest height up to which all items of the rollup are decided (A11)."""

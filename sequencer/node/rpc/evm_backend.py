@@ -23,7 +23,7 @@ from sequencer.protocol.ethereum.state import HEAD_KEY, list_head_entries, read_
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import make_evm_account
 from sequencer.protocol.items.item import ClientItem
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, RollupId, StateValue
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.replica import Replica
 
@@ -61,9 +61,8 @@ class NodeEvmBackend:
         return [int(read(make_reverted_key(rollup, each)) or 0) for each in unseen], count
 
     def _read_durable(self, namespace: RollupId, key: str) -> StateValue | None:
-        engine = self._replica.engine
         try:
-            return engine.read_state(min(self._publisher.height, engine.height), namespace, key).value
+            return self._replica.engine.read_state(self.get_durable_height(), namespace, key).value
         except LocalError:
             raise UnavailableError("the node's disk is far behind its execution; retry later") from None
 
@@ -89,6 +88,21 @@ class NodeEvmBackend:
         for header in headers[: number + 1 - headers[0].number]:
             state.overlay.update(list_head_entries(header))
         return state
+
+    def get_durable_height(self) -> Height:
+        return min(self._publisher.height, self._replica.engine.height)
+
+    async def find_height(self, rollup: RollupId, number: int) -> Height | None:
+        height = self._replica.engine.evm_histories[rollup].get_height(number)
+        if height is not None or self._archive is None:
+            return height
+        return await run_metered_thread(partial(self._archive.get_evm_height, rollup, number), self._limiter)
+
+    async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
+        state = self._replica.engine.find_evm_state(rollup, height)
+        if state is not None or self._archive is None:
+            return state
+        return await run_metered_thread(partial(self._archive.get_state, rollup, height), self._limiter)
 
     async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         inputs = self._replica.engine.evm_histories[rollup].get_inputs(number)

@@ -30,7 +30,7 @@ from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateEntry, StateTree, Writes, iterate_changes
 
 ARCHIVE_FILE = "archive.sqlite"
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
 MAX_BACKLOG_HEIGHTS = 1_024
 MAX_BACKLOG_BYTES = 32 << 20
 """Beyond either limit, the thread that adds a height flushes the backlog itself."""
@@ -221,8 +221,13 @@ class Archive:
 
     def get_evm_state(self, rollup: RollupId, number: int) -> ArchivedState | None:
         """Return an EVM rollup's state after the height that sealed a block, or None if that is not archived."""
+        height = self.get_evm_height(rollup, number)
+        return None if height is None else self.get_state(rollup, height)
+
+    def get_evm_height(self, rollup: RollupId, number: int) -> Height | None:
+        """Return the height that produced an EVM block's state, or None if that is not archived."""
         row = self._find_evm_block(rollup, number)
-        return None if row is None else self.get_state(rollup, row[0])
+        return None if row is None else int(row[0])
 
     def get_evm_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return the inputs of an EVM block, or None unless the states before and after it are archived."""

@@ -93,6 +93,8 @@ class IncludedTransaction(WireStruct, frozen=True):
     logs: tuple[Log, ...]
     revert_data: bytes
     """The first `MAX_REVERT_DATA_BYTES` of its output if it reverted. The header does not commit to them."""
+    remote_transactions: tuple[tuple[U64, bytes], ...] = ()
+    """The chain id and the hash of each of its system transactions (A46). The header does not commit to them."""
 
     @property
     def hash(self) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
@@ -13,7 +13,21 @@ Messages: TypeAlias = Mapping[bytes, tuple[int, bytes]]
 
 ENTRY_BYTES = 256
 """About the memory of one entry in `BlockInputs`, without a message's payload."""
-_Encoded: TypeAlias = tuple[dict[int, list[tuple[bytes, bytes]]], dict[bytes, Messages], dict[bytes, bool]]
+STEP_BYTES = 40
+
+
+class Linkage(NamedTuple):
+    """The chains that called each other at one of the sequencer's heights. They can only be replayed together."""
+
+    height: int
+    time_ms: int
+    """The time that the EVM saw. A chain that was only read may have sealed no block that records it."""
+    chain_ids: frozenset[int]
+
+
+_Encoded: TypeAlias = tuple[
+    dict[int, list[tuple[bytes, bytes]]], dict[bytes, Messages], dict[bytes, bool], list[int], Linkage | None
+]
 
 
 @dataclass(slots=True)
@@ -26,21 +40,26 @@ class BlockInputs:
     """The messages that a leg could take, by its hash (A35)."""
     aborted: dict[bytes, bool] = field(default_factory=dict)
     """For each transaction that was only charged, by its hash, whether it had run before that (A32)."""
+    steps: list[int] = field(default_factory=list)
+    """The position of each deposit and leg among those of all chains at this height. System transactions have none."""
+    linkage: Linkage | None = None
+    """None unless this chain made or received a cross-chain call."""
 
     def to_bytes(self) -> bytes:
         """Return a local encoding, which is not canonical."""
         deposits = {index: [(to, wei.to_bytes(32)) for to, wei in each] for index, each in self.deposits.items()}
-        return msgspec.msgpack.encode((deposits, self.messages, self.aborted))
+        return msgspec.msgpack.encode((deposits, self.messages, self.aborted, self.steps, self.linkage))
 
     @classmethod
     def from_bytes(cls, data: bytes) -> BlockInputs:
         """Decode the result of `to_bytes`, or raise `msgspec.DecodeError`."""
-        encoded, messages, aborted = msgspec.msgpack.decode(data, type=_Encoded)
+        encoded, messages, aborted, steps, linkage = msgspec.msgpack.decode(data, type=_Encoded)
         deposits = {index: [(to, int.from_bytes(wei)) for to, wei in each] for index, each in encoded.items()}
-        return cls(deposits, messages, aborted)
+        return cls(deposits, messages, aborted, steps, linkage)
 
     def measure(self) -> int:
         """Return an upper estimate of the memory in bytes."""
         entries = sum(map(len, self.deposits.values())) + len(self.messages) + len(self.aborted)
         payloads = (payload for messages in self.messages.values() for _, payload in messages.values())
-        return ENTRY_BYTES * entries + sum(ENTRY_BYTES + len(payload) for payload in payloads)
+        fixed = ENTRY_BYTES * (entries + bool(self.linkage)) + STEP_BYTES * len(self.steps)
+        return fixed + sum(ENTRY_BYTES + len(payload) for payload in payloads)

@@ -1,30 +1,65 @@
-"""Run the transactions of a sealed block again, so that they can be traced."""
+"""Run the transactions of sealed blocks again, so that they can be traced.
+
+Chains that called each other at a height are replayed together, in the order of the log. Even a transaction that makes
+no such call can depend on what an earlier one has written from another chain.
+"""
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
 from sequencer.protocol.errors import InvariantViolation
-from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer
 from sequencer.vm.evm.mailbox import Mailbox
 from sequencer.vm.evm.vm import EvmVM
 
 
-class Replay:
-    """A block that is being replayed on one rollup. The other legs of its bundles do not run."""
+class ReplayedChain(NamedTuple):
+    """One chain's part of a height. A chain that sealed no block has neither transactions nor inputs."""
 
-    def __init__(self, vm: EvmVM, block: EvmBlock, inputs: BlockInputs) -> None:
-        """Start before the first transaction. `vm` must have the state of the block's parent."""
-        self._vm = vm
-        self._transactions = block.transactions
-        self._inputs = inputs
-        self._environment = Environment.from_header(vm.rollup.chain_id, block.header)
-        self._index = 0
-        self._checkpoint = 0
-        """The state before the current bundle."""
-        self._charges: list[tuple[Transaction, int]] = []
-        """The legs of the current bundle so far and their gas, if it aborted."""
+    vm: EvmVM
+    """It starts with the state before the height."""
+    environment: Environment
+    transactions: Sequence[IncludedTransaction]
+    inputs: BlockInputs
+
+
+class Leg(NamedTuple):
+    """A transaction of a block, other than a system transaction."""
+
+    chain: ReplayedChain
+    included: IncludedTransaction
+
+
+class _Deposit(NamedTuple):
+    chain: ReplayedChain
+    address: bytes
+    wei: int
+
+
+class Replay:
+    """A height that is being replayed on some chains. The legs of its bundles on other chains do not run."""
+
+    def __init__(self, chains: Sequence[ReplayedChain]) -> None:
+        self._chains = {chain.environment.chain_id: chain for chain in chains}
+        steps = (pair for chain in chains for pair in zip(chain.inputs.steps, _list_steps(chain), strict=True))
+        self._steps = deque(step for _, step in sorted(steps, key=lambda pair: pair[0]))
+        self._checkpoints: dict[EvmVM, int] = {}
+        """The states before the current bundle, if it aborted."""
+        self._charges: list[tuple[EvmVM, Transaction, int]] = []
+        """The legs of that bundle so far, and their gas."""
+        self._apply_deposits()
+
+    @property
+    def next_leg(self) -> Leg | None:
+        """The transaction that `run_next` applies, or None at the end."""
+        return self._steps[0] if self._steps and isinstance(self._steps[0], Leg) else None
 
     def run_next(self, tracer: Tracer | None = None) -> Sliced[Execution | None]:
         """Apply the next transaction. Return None for a leg that never ran, because its bundle had already aborted.
@@ -33,27 +68,44 @@ class Replay:
             InvariantViolation: The gas differs from that in the receipt.
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
         """
-        for address, wei in self._inputs.deposits.get(self._index, ()):
-            self._vm.deposit(address, wei)
-        included, execution = self._transactions[self._index], None
-        transaction = decode_transaction(included.raw, included.sender)
-        is_aborted = transaction.hash in self._inputs.aborted
-        if not self._charges:
-            self._checkpoint = self._vm.checkpoint()
-        if not is_aborted or self._inputs.aborted[transaction.hash]:
-            transient = Mailbox(self._inputs.messages.get(transaction.hash)).make_transient_storage()
-            execution = yield from self._vm.execute_transaction(transaction, self._environment, transient, tracer)
+        leg = self._steps.popleft()
+        assert isinstance(leg, Leg)
+        (vm, environment, _, inputs), included = leg
+        transaction, execution = decode_transaction(included.raw, included.sender), None
+        is_aborted = transaction.hash in inputs.aborted
+        if is_aborted and not self._charges:
+            self._checkpoints = {chain.vm: chain.vm.checkpoint() for chain in self._chains.values()}
+        if not is_aborted or inputs.aborted[transaction.hash]:
+            transient = Mailbox(inputs.messages.get(transaction.hash)).make_transient_storage()
+            execution = yield from vm.execute_transaction(transaction, environment, transient, tracer, self._find_chain)
             if (gas := execution.gas_spent if is_aborted else execution.gas_used) != included.gas_used:
                 raise InvariantViolation(f"0x{transaction.hash.hex()} replays with {gas} gas, not {included.gas_used}")
-        self._index += 1
         if is_aborted:
-            self._charges.append((transaction, included.gas_used))
-            if self._index == len(self._transactions) or self._transactions[self._index].item_id != included.item_id:
+            self._charges.append((vm, transaction, included.gas_used))
+            if self.next_leg is None or self.next_leg.included.item_id != included.item_id:
                 self._abort()
+        self._apply_deposits()
         return execution
 
+    def _find_chain(self, chain_id: int) -> tuple[EvmVM, Environment] | None:
+        chain = self._chains.get(chain_id)
+        return None if chain is None else (chain.vm, chain.environment)
+
+    def _apply_deposits(self) -> None:
+        while self._steps and isinstance(deposit := self._steps[0], _Deposit):
+            deposit.chain.vm.deposit(deposit.address, deposit.wei)
+            self._steps.popleft()
+
     def _abort(self) -> None:
-        self._vm.revert(self._checkpoint)
-        for transaction, gas in self._charges:
-            self._vm.charge(transaction, gas)
+        for vm, checkpoint in self._checkpoints.items():
+            vm.revert(checkpoint)
+        for vm, transaction, gas in self._charges:
+            vm.charge(transaction, gas)
         self._charges.clear()
+
+
+def _list_steps(chain: ReplayedChain) -> Iterator[Leg | _Deposit]:
+    for index in range(len(chain.transactions) + 1):
+        yield from (_Deposit(chain, *deposit) for deposit in chain.inputs.deposits.get(index, ()))
+        if index < len(chain.transactions) and SystemTransaction.parse(chain.transactions[index].raw) is None:
+            yield Leg(chain, chain.transactions[index])

@@ -13,7 +13,9 @@ import pytest
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.api.mnemonic import derive_key
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.transaction import get_address
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
 
@@ -121,3 +123,24 @@ def test_forge_script_broadcasts_create_create2_and_calls(project: Project, url:
     created, salted = record["transactions"][:2]
     assert (salted["transactionType"], salted["transaction"]["to"]) == ("CREATE2", "0x" + CREATE2_DEPLOYER.hex())
     assert [project.read_total(url, each["contractAddress"]) for each in (created, salted)] == [11, 22]
+
+
+def test_viem_ethers_web3py_and_cast_read_a_system_transaction(project: Project, url: str) -> None:
+    from web3 import Web3
+
+    initcode = "0x" + "00" * 32 + "5f5fa0"  # A salt, and a constructor that emits a log.
+    call = "0x" + CALLS_ADDRESS.hex(), "call(uint256,address,bytes)", "902", "0x" + CREATE2_DEPLOYER.hex(), initcode
+    source = json.loads(project.run("cast", "send", *call, "--rpc-url", url, "--private-key", get_key(7), "--json"))
+    digest, remote_url = source["remoteTransactions"][0]["hash"], url.replace("evm-a", "evm-b")
+    link = {"chainId": hex(901), "hash": source["transactionHash"]}
+    alias = "0x" + compute_alias(901, get_address(derive_key(7))).hex()
+
+    output = json.loads(project.run("node", HERE / "system_transaction.mjs", remote_url, digest))
+    assert output == {"source": link, "senders": [alias, alias], "logs": [1, 1]}
+    receipt = json.loads(project.run("cast", "receipt", digest, "--rpc-url", remote_url, "--json"))
+    assert receipt["sourceTransaction"] == link
+    assert alias in project.run("cast", "tx", digest, "--rpc-url", remote_url).lower()
+    assert digest in project.run("cast", "block", receipt["blockHash"], "--full", "--rpc-url", remote_url)
+    eth = Web3(Web3.HTTPProvider(remote_url)).eth
+    assert dict(eth.get_transaction_receipt(digest))["sourceTransaction"] == link
+    assert eth.get_transaction(digest) in eth.get_block(receipt["blockHash"], True)["transactions"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -11,15 +12,16 @@ from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.inbox import Deposit
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from sequencer.vm.evm.engine import Engine
-from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.evm.execution import Environment, run_to_end
 from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
-from sequencer.vm.evm.replay import Replay
+from sequencer.vm.evm.replay import Replay, ReplayedChain
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 from tests.support.core.claims import ClaimsHarness
@@ -32,9 +34,8 @@ CONTRACTS = {PROBE: bytes.fromhex("475f55"), REVERTER: bytes.fromhex("5f5ffd")}
 ROLLUP = ROLLUPS[CHAIN_A]
 
 
-@pytest.fixture(scope="module")
-def chain() -> ClaimsHarness:
-    """Return a chain whose latest block on evm-a needs every kind of input."""
+def start_chain() -> tuple[ClaimsHarness, EvmHarness]:
+    """Return a chain with an L1 on which Alice has ether, and her wallet."""
     state = make_evm_state(has_public_keys=False)
     for address, code in CONTRACTS.items():
         state.update(list_account_entries(address, code=code))
@@ -43,6 +44,13 @@ def chain() -> ClaimsHarness:
     genesis = replace(base, rollups=rollups)
     chain, wallet = ClaimsHarness(genesis), EvmHarness(genesis)
     chain.enter(*(Deposit(L1_SENDER, rollup, ALICE.rjust(32, b"\0"), 10**9) for rollup in ROLLUPS.values()))
+    return chain, wallet
+
+
+@pytest.fixture(scope="module")
+def chain() -> ClaimsHarness:
+    """Return a chain whose latest block on evm-a needs deposits, messages and aborts, but no other chain."""
+    chain, wallet = start_chain()
 
     def pass_message() -> list[Transaction]:
         send = encode_call("send(uint256,address,bytes32,bytes)", CHAIN_A, ALICE, bytes(32), b"hello")
@@ -52,7 +60,7 @@ def chain() -> ClaimsHarness:
     deposit = Deposit(L1_SENDER, ROLLUP, PROBE.rjust(32, b"\0"), 5)
     results = chain.run_bytes(
         encode_plain(wallet.make(to=PROBE)),
-        certify_segment(genesis, make_next_segment(chain.engine, deposit)),
+        certify_segment(chain.genesis, make_next_segment(chain.engine, deposit)),
         wallet.encode_bundle(
             wallet.make(to=PROBE), wallet.make(to=PROBE), wallet.make(CHAIN_B, to=REVERTER), wallet.make(to=PROBE)
         ),
@@ -65,42 +73,75 @@ def chain() -> ClaimsHarness:
     return chain
 
 
-def replay(chain: ClaimsHarness, **changes: dict[object, object]) -> tuple[EvmBlock, EvmBlock | None, list[bool]]:
-    """Return the latest block, the block that its replay seals, and which of the transactions ran."""
-    block = next(each for each in chain.blocks[-1].evm_blocks if each.rollup == ROLLUP)
-    history = chain.engine.evm_histories[ROLLUP]
-    state, inputs = history.get(block.header.number - 1), history.get_inputs(block.header.number)
-    assert state is not None
-    assert inputs is not None
-    vm = EvmVM(chain.genesis.get_rollup(ROLLUP), chain.genesis.parameters, Engine(), state)
-    run, has_run = Replay(vm, block, replace(inputs, **changes)), []  # type: ignore[arg-type]
-    for included in block.transactions:
+def replay(chain: ClaimsHarness, *rollups: int, **changes: object) -> tuple[list[EvmBlock], list[bool]]:
+    """Return the blocks that a replay of the latest height seals, and which of the transactions ran."""
+    parts, has_run = [], []
+    for block in (each for each in chain.blocks[-1].evm_blocks if each.rollup in rollups):
+        history, rollup = chain.engine.evm_histories[block.rollup], chain.genesis.get_rollup(block.rollup)
+        state, inputs = history.get(block.header.number - 1), history.get_inputs(block.header.number)
+        assert state is not None
+        assert inputs is not None
+        vm, environment = (
+            EvmVM(rollup, chain.genesis.parameters, Engine(), state),
+            Environment.from_header(rollup.chain_id, block.header),
+        )
+        parts.append(ReplayedChain(vm, environment, block.transactions, replace(inputs, **changes)))  # type: ignore[arg-type]
+    run = Replay(parts)
+    while run.next_leg is not None:
         has_run.append(run_to_end(run.run_next()) is not None)
-        run_to_end(vm.include(included))
-    vm.end_block(BlockContext(0, 1_000 * block.header.timestamp))
-    return block, vm.sealed[0], has_run
+    for vm, environment, transactions, _ in parts:
+        for included in transactions:
+            run_to_end(vm.include(included))
+        vm.end_block(BlockContext(0, 1_000 * environment.timestamp))
+    return [part.vm.sealed[0] for part in parts], has_run
 
 
 def test_replay_reproduces_a_block_with_deposits_messages_and_aborts(chain: ClaimsHarness) -> None:
-    block, replayed, has_run = replay(chain)
-    assert replayed == block
+    replayed, has_run = replay(chain, ROLLUP)
+    assert replayed == [chain.blocks[-1].evm_blocks[0]]
     assert has_run == [True] * 3 + [False] + [True] * 6
 
 
-@pytest.mark.parametrize("missing", ["deposits", "messages", "aborted"])
+@pytest.mark.parametrize("missing", ["messages", "aborted"])
 def test_replay_without_one_kind_of_input_notices_the_wrong_gas(chain: ClaimsHarness, missing: str) -> None:
     with pytest.raises(InvariantViolation, match="replays with"):
-        replay(chain, **{missing: {}})
+        replay(chain, ROLLUP, **{missing: {}})
+
+
+def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -> None:
+    chain, wallet = start_chain()
+    remote = partial(
+        wallet.make, CHAIN_B, to=CALLS_ADDRESS, data=encode_call("call(uint256,address,bytes)", CHAIN_A, PROBE, b"")
+    )
+    deposit = Deposit(L1_SENDER, ROLLUP, PROBE.rjust(32, b"\0"), 5)
+    results = chain.run_bytes(
+        encode_plain(remote()),
+        certify_segment(chain.genesis, make_next_segment(chain.engine, deposit)),
+        wallet.encode_bundle(remote(), wallet.make(to=PROBE), wallet.make(to=REVERTER)),
+        encode_plain(remote()),
+        encode_plain(wallet.make(to=PROBE)),
+    )
+    assert [result == "COMMIT" for result in results] == [True, True, True, False, True, True]
+    assert replay(chain, *ROLLUPS.values())[0] == list(chain.blocks[-1].evm_blocks)
+    with pytest.raises(InvariantViolation, match="replays with"):
+        replay(chain, ROLLUP)
+
+    inputs = chain.engine.capture_states().evm_inputs[ROLLUP]
+    assert inputs is not None
+    assert inputs.linkage == (chain.engine.height, chain.engine.time_ms, {CHAIN_A, CHAIN_B})
+    assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs
 
 
 def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_state() -> None:
     state = EvmHarness().engine.get_state(ROLLUP)
-    history, large = EvmHistory(state), BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
-    for _ in range(20):
-        history.append(state, large)
+    history, large = EvmHistory(state, 0), BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
+    for height in range(2, 42, 2):
+        history.append(state, large, height)
 
     assert history.numbers == range(11, 21)
     assert [history.get_inputs(number) for number in (11, 12, 20, 21)] == [None, large, large, None]
+    assert [history.get_height(number) for number in (10, 11, 20, 21)] == [None, 22, 40, None]
+    assert [history.get_at(height) for height in (21, 22, 99)] == [None, state, state]
 
 
 def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced(
@@ -120,6 +161,7 @@ def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced
         state = history.get(number)
         assert state is not None
         assert (state.root, history.get_header(number)) == (roots[number], read_head(state))
+        assert read_head(history.get_at(history.get_height(number) or 0) or {}).number == number
     monkeypatch.setattr(evm_history, "MAX_BYTES", 0)
     harness.run(step_ms=2_000)
     assert history.numbers == range(282, 303)
@@ -129,5 +171,6 @@ def test_inputs_survive_their_encoding(chain: ClaimsHarness) -> None:
     history = chain.engine.evm_histories[ROLLUP]
     inputs = history.get_inputs(history.numbers[-1])
     assert inputs is not None
-    assert all((inputs.deposits, inputs.messages, inputs.aborted))
+    assert all((inputs.deposits, inputs.messages, inputs.aborted, inputs.steps))
+    assert inputs.linkage is None
     assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs

@@ -9,7 +9,7 @@ from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.protocol.ethereum.block import EvmBlock, Header
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.primitives import Address, Digest, RollupId
+from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 
 
@@ -24,6 +24,15 @@ class EvmBackend(Protocol):
 
     async def read_state(self, rollup: RollupId, number: int) -> StateTree | None:
         """Return the state after a block, or None if it is not retained. An archived one supports only `get`."""
+
+    def get_durable_height(self) -> Height:
+        """Return the sequencer's height at which every rollup has the block that `get_head` returns."""
+
+    async def find_height(self, rollup: RollupId, number: int) -> Height | None:
+        """Return the sequencer's height that produced a block's state, or None if that state is not retained."""
+
+    async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
+        """Like `read_state`, for the state after one of the sequencer's heights."""
 
     async def read_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return what a replay of a block needs, or None if its parent's state is not retained."""

@@ -5,8 +5,9 @@ Every lookup is capped at the head, so a client that has seen a block or receipt
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
+from typing import TypeAlias
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
@@ -15,10 +16,13 @@ from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.state import read_head
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
 from sequencer.vm.evm.vm import EvmVM, seal_genesis
+
+PeerStates: TypeAlias = Mapping[int, StateTree | None]
+"""The states of other chains at one height, by chain id. None stands for one that the node does not have."""
 
 
 def make_error(message: str) -> RpcError:
@@ -29,6 +33,12 @@ def make_error(message: str) -> RpcError:
 def make_missing_state_error(number: int, genesis: Genesis) -> RpcError:
     """Return geth's error for a block whose state the node does not have."""
     return make_error(f"historical state of block {number} is not available; {_name_remedy(genesis)}")
+
+
+def make_missing_peer_error(peer: Chain) -> RpcError:
+    """Return the error for a cross-chain call at a height for which the node lacks another chain's state."""
+    problem = f"historical state of {peer.rollup.name} is not available at the height of this block"
+    return make_error(f"{problem}, and a cross-chain call needs it; {_name_remedy(peer.genesis)}")
 
 
 def _name_remedy(genesis: Genesis) -> str:
@@ -53,6 +63,12 @@ class Chain:
     @property
     def head(self) -> Header:
         return self.backend.get_head(self.rollup.id)
+
+    @cached_property
+    def peers(self) -> dict[int, Chain]:
+        """The other chains of this one's call group, by chain id."""
+        others = filter(self.rollup.can_call, self.genesis.rollups)
+        return {each.chain_id: Chain(self.backend, self.genesis, each, self.limits) for each in others}
 
     @cached_property
     def _genesis_state(self) -> StateTree:
@@ -133,3 +149,16 @@ class Chain:
         if (state := await self.read_state(number)) is None:
             raise make_missing_state_error(number, self.genesis)
         return state
+
+    async def read_peer_states(self, number: int) -> PeerStates:
+        """Return the states of the `peers` after the height that produced a block's state."""
+        if not self.peers:
+            return {}
+        if (height := await self.backend.find_height(self.rollup.id, number)) is not None:
+            return await self.read_peer_states_at(height)
+        is_genesis = self._is_in_genesis(number)
+        return {chain_id: peer._genesis_state if is_genesis else None for chain_id, peer in self.peers.items()}
+
+    async def read_peer_states_at(self, height: Height) -> PeerStates:
+        """Return the states of the `peers` after one of the sequencer's heights."""
+        return {key: await self.backend.read_state_at(peer.rollup.id, height) for key, peer in self.peers.items()}

@@ -13,7 +13,8 @@ from msgspec import structs
 from sequencer.api.ethereum import LogFields, format_authorization
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.protocol.ethereum import rlp
-from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, Log, compute_bloom
+from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
+from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.transaction import (
     DYNAMIC_FEE,
     LEGACY,
@@ -107,6 +108,14 @@ def format_log(log: Log) -> LogFields:
     return {"address": log.address, "topics": log.topics, "data": log.data}
 
 
+def _format_links(included: IncludedTransaction) -> Json:
+    """Return the fields that link the receipts of a cross-chain call's source and of its system transactions."""
+    if (system := SystemTransaction.parse(included.raw)) is not None:
+        return {"sourceTransaction": {"chainId": hex(system.source_chain_id), "hash": system.source_hash}}
+    remote = [{"chainId": hex(chain_id), "hash": digest} for chain_id, digest in included.remote_transactions]
+    return {"remoteTransactions": remote} if remote else {}
+
+
 class BlockFormatter:
     """Formats one block and its contents. Transactions are addressed by their index."""
 
@@ -151,6 +160,7 @@ class BlockFormatter:
         return {
             **bundle,
             **({"revertData": included.revert_data} if included.revert_data else {}),
+            **_format_links(included),
             **self._position,
             "transactionHash": transaction.hash,
             "transactionIndex": hex(index),

@@ -30,9 +30,9 @@ async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.Ca
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
         transaction = state.read(params.transaction, chain.genesis.parameters.evm_max_item_gas)
         for _ in range(MAX_ROUNDS):
-            checkpoint = state.vm.checkpoint()
+            checkpoint = state.checkpoint()
             execution = await Recorder(chain).trace_call(state, transaction, tracer)
-            state.vm.revert(checkpoint)
+            state.revert(checkpoint)
             access_list = _extend_list(transaction, execution.trace, state.environment.coinbase)
             if access_list == transaction.access_list:
                 error = {} if execution.error is None else {"error": execution.error}

@@ -62,6 +62,11 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
             "output": execution.output if execution else b"",
             "logs": [format_log(log) for log in execution.logs] if execution else [],
         }
+        if execution and execution.remote_logs:
+            leg["remoteLogs"] = [
+                {"chainId": hex(chain_id), "logs": list(map(format_log, logs))}
+                for chain_id, logs in execution.remote_logs
+            ]
         if not transaction.hash:
             del leg["hash"]
         legs.append(leg)

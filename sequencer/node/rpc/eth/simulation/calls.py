@@ -6,7 +6,7 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import Chain, PeerStates, make_error, make_missing_peer_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.node.rpc.eth.simulation.overrides import override_accounts, override_block
 from sequencer.protocol.errors import DecodeError
@@ -24,6 +24,7 @@ from sequencer.protocol.ethereum.transaction import (
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Tracer
 from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 
 CALL_STIPEND = 2_300
@@ -34,6 +35,7 @@ UNTAKEN_MESSAGE = (
     "send it in a bundle with a leg that does, and simulate that with seq_simulateRawBundle"
 )
 """The error of a transaction that succeeds in the EVM, but cannot take effect alone (A35)."""
+_PRESENT = None, "latest", "safe", "finalized", "pending"
 
 
 def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas: int, path: str) -> Transaction:
@@ -78,14 +80,46 @@ def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
 
 
 class CallState:
-    """A state and a block, in which unsigned transactions run. Their writes stay in `vm`."""
+    """A state and a block, in which unsigned transactions run. Their writes stay in `vm` and in the called chains."""
 
-    def __init__(self, chain: Chain, state: StateTree, environment: Environment, min_fee: int) -> None:
+    def __init__(
+        self, chain: Chain, state: StateTree, peer_states: PeerStates, environment: Environment, min_fee: int
+    ) -> None:
         self.vm = chain.make_vm(state)
         self.environment = environment
         self.min_fee = min_fee
         """The lowest maximum fee that a call may have, unless it has none."""
         self._chain = chain
+        self._peer_states = peer_states
+        self._peer_vms: dict[int, EvmVM] = {}
+        """The chains that have been called so far."""
+        self._missing: Chain | None = None
+        """A chain that has been called, but whose state the node does not have."""
+        self._is_in_sealed_block = environment.number == layout.read_head(state).number
+
+    def _find_chain(self, chain_id: int) -> tuple[EvmVM, Environment] | None:
+        """Return another chain in the same kind of block as this one, sealed or next, and at this one's time."""
+        if (peer := self._chain.peers.get(chain_id)) is None:
+            return None
+        if (state := self._peer_states[chain_id]) is None:
+            self._missing = peer
+            return None
+        if (vm := self._peer_vms.get(chain_id)) is None:
+            vm = self._peer_vms[chain_id] = peer.make_vm(state)
+        environment = vm.get_environment(BlockContext(0, 1_000 * self.environment.timestamp))
+        if self._is_in_sealed_block:
+            sealed = Environment.from_header(chain_id, layout.read_head(state))
+            environment = sealed._replace(timestamp=environment.timestamp)
+        return vm, environment
+
+    def checkpoint(self) -> dict[EvmVM, int]:
+        """Return a checkpoint of all chains."""
+        return {vm: vm.checkpoint() for vm in (self.vm, *self._peer_vms.values())}
+
+    def revert(self, checkpoint: dict[EvmVM, int]) -> None:
+        """Undo the writes since a checkpoint, also on the chains that were first called after it."""
+        for vm in (self.vm, *self._peer_vms.values()):
+            vm.revert(checkpoint.get(vm, 0))
 
     def override(
         self, accounts: api.Overrides | None, path: str = "$.overrides", block: api.BlockOverrides | None = None
@@ -118,20 +152,25 @@ class CallState:
 
     async def run(self, transaction: Transaction, tracer: Tracer | None = None) -> Execution:
         """Apply a checked transaction as if it were sent alone. If it sends a message, it only pays (A32, A35)."""
-        checkpoint = self.vm.checkpoint()
-        execution = await run_sliced(self.vm.execute_transaction(transaction, self.environment, {}, tracer))
-        mailbox = Mailbox()
-        if not mailbox.apply_logs(0, execution.logs) and not mailbox.open:
+        checkpoint = self.checkpoint()
+        running = self.vm.execute_transaction(transaction, self.environment, {}, tracer, self._find_chain)
+        execution = await run_sliced(running)
+        if self._missing is not None:
+            raise make_missing_peer_error(self._missing)
+        mailbox, remote_logs = Mailbox(), (log for _, logs in execution.remote_logs for log in logs)
+        if not mailbox.apply_logs(0, (*execution.logs, *remote_logs)) and not mailbox.open:
             return execution
-        self.vm.revert(checkpoint)
+        self.revert(checkpoint)
         self.vm.charge(transaction, execution.gas_spent)
-        return execution._replace(error=UNTAKEN_MESSAGE, output=b"", gas_used=execution.gas_spent, logs=())
+        return execution._replace(
+            error=UNTAKEN_MESSAGE, output=b"", gas_used=execution.gas_spent, logs=(), remote_logs=()
+        )
 
     async def try_gas(self, transaction: Transaction, gas: int) -> Execution:
         """Run a checked transaction with this gas limit, and undo it."""
-        checkpoint = self.vm.checkpoint()
+        checkpoint = self.checkpoint()
         execution = await self.run(structs.replace(transaction, gas=gas))
-        self.vm.revert(checkpoint)
+        self.revert(checkpoint)
         return execution
 
 
@@ -144,8 +183,11 @@ async def open_state(
     """Return the state on which `eth_call` runs. A call sees the given block, or the next one if it is `pending`."""
     if block == "pending":
         return await open_next_block(chain, block, overrides, block_overrides)
+    height = chain.backend.get_durable_height()
     head = layout.read_head(tree := await chain.get_state(block))
-    state = CallState(chain, tree, Environment.from_header(chain.rollup.chain_id, head), head.base_fee_per_gas)
+    # The other chains can have advanced since this one's head was sealed, and a tag asks for their present state.
+    peers = await (chain.read_peer_states_at(height) if block in _PRESENT else chain.read_peer_states(head.number))
+    state = CallState(chain, tree, peers, Environment.from_header(chain.rollup.chain_id, head), head.base_fee_per_gas)
     state.override(overrides, block=block_overrides)
     return state
 
@@ -160,12 +202,14 @@ async def open_next_block(
     runner = chain.backend.make_runner()
     vm = runner.vms[chain.rollup.id]
     tree, environment = vm.snapshot(), vm.get_environment(runner.evm_block)
-    if block not in (None, "latest", "safe", "finalized", "pending"):
+    peers: PeerStates = {key: runner.vms[peer.rollup.id].snapshot() for key, peer in chain.peers.items()}
+    if block not in _PRESENT:
         parent = layout.read_head(tree := await chain.get_state(block))
         if parent.number + 1 != environment.number:
             environment = chain.make_vm(tree).get_environment(BlockContext(0, 1_000 * (parent.timestamp + 1)))
+            peers = await chain.read_peer_states(parent.number)
     # Wallets derive their fees from the latest block. If the next one asks for more, their transactions only wait.
-    state = CallState(chain, tree, environment, MIN_BASE_FEE)
+    state = CallState(chain, tree, peers, environment, MIN_BASE_FEE)
     state.override(overrides, block=block_overrides)
     return state
 

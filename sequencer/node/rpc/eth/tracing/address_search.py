@@ -163,7 +163,9 @@ async def _match_block(slots: ExecutionSlots, chain: Chain, block: EvmBlock, add
 async def _replay(slots: ExecutionSlots, chain: Chain, block: EvmBlock) -> list[list[Frame]]:
     async with slots.hold():
         traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
-        return await run_metered_thread(lambda: list(map(list_frames, traces)))
+        return await run_metered_thread(
+            lambda: [[each for each in list_frames(trace) if each.runs_on(chain)] for trace in traces]
+        )
 
 
 def _join(blocks: list[list[_Match]], is_newest: bool, is_oldest: bool) -> Raw:

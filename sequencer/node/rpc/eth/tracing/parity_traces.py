@@ -16,6 +16,7 @@ from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
 from sequencer.node.rpc.eth.simulation.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.tracing.recorder import (
+    ONE_STATE,
     UNDONE,
     Recorder,
     TransactionTrace,
@@ -57,6 +58,7 @@ class _Call(Struct, rename="camel"):
     action: _Addresses
     trace_address: tuple[int, ...]
     result: _Addresses | None = None
+    chain_id: str | None = None
 
     @property
     def sender(self) -> bytes:
@@ -114,7 +116,7 @@ async def filter_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceFil
             if len(found) == criteria.count:
                 break
             if traces := await Recorder(chain).trace_block(await require_block(chain, number), tracer):
-                matches = await run_metered_thread(partial(_select_calls, traces, criteria))
+                matches = await run_metered_thread(partial(_select_calls, traces, criteria, chain.rollup.chain_id))
                 page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
                 result.count(sum(map(len, page)))
                 found, skip = found + page, max(0, skip - len(matches))
@@ -127,7 +129,7 @@ async def replay_transaction(slots: ExecutionSlots, chain: Chain, params: api.Re
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
         if trace is None:
             raise make_error(f"transaction {to_hex(params.hash)} not found")
-        return await run_metered_thread(lambda: _format_replay(trace))
+        return await run_metered_thread(lambda: _format_replay(trace, params.types))
 
 
 async def replay_block(slots: ExecutionSlots, chain: Chain, params: api.ReplayBlockParams) -> Raw | None:
@@ -136,7 +138,7 @@ async def replay_block(slots: ExecutionSlots, chain: Chain, params: api.ReplayBl
         if (block := await chain.get_block(params.block)) is None:
             return None
         traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
-        return await run_metered_thread(lambda: encode(list(map(_format_replay, traces))))
+        return await run_metered_thread(lambda: encode([_format_replay(each, params.types) for each in traces]))
 
 
 async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.TraceCallParams) -> Raw:
@@ -144,9 +146,8 @@ async def trace_call(slots: ExecutionSlots, chain: Chain, params: api.TraceCallP
     async with slots.hold():
         state = await open_state(chain, params.block, params.overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
-        return await _format_call(
-            await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        )
+        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+        return await _format_call(execution, params.types)
 
 
 async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCallsParams) -> Raw:
@@ -155,7 +156,8 @@ async def trace_calls(slots: ExecutionSlots, chain: Chain, params: api.TraceCall
         state, recorder, traces = await open_state(chain, params.block), Recorder(chain), []
         for index, (call, types) in enumerate(params.calls):
             transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
-            traces.append(await _format_call(await recorder.trace_call(state, transaction, _make_tracer(chain, types))))
+            execution = await recorder.trace_call(state, transaction, _make_tracer(chain, types))
+            traces.append(await _format_call(execution, types))
         return encode(traces)
 
 
@@ -178,9 +180,8 @@ async def trace_raw_transaction(slots: ExecutionSlots, chain: Chain, params: api
             problem = "nonce too low" if transaction.nonce < nonce else "nonce too high"
             raise make_error(f"{problem}: next nonce {nonce}, tx nonce {transaction.nonce}")
         state.check(transaction, transaction.gas)
-        return await _format_call(
-            await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
-        )
+        execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, params.types))
+        return await _format_call(execution, params.types)
 
 
 def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
@@ -208,7 +209,13 @@ def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
     return mark_undone(calls) if trace.is_undone else split_array(calls)
 
 
-async def _format_call(execution: Execution) -> Raw:
+def _check_types(types: api.TraceTypes, has_crossed: bool) -> None:
+    if has_crossed and types - _CALLS:
+        raise make_error(ONE_STATE)
+
+
+async def _format_call(execution: Execution, types: api.TraceTypes) -> Raw:
+    _check_types(types, bool(execution.called_chains))
     if execution.error != UNTAKEN_MESSAGE:
         return Raw(execution.trace)
     json = execution.trace
@@ -219,8 +226,10 @@ def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
     return [call for each in traces if each.json for call in locate_calls(each, split_object(each.json)["trace"])]
 
 
-def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria) -> list[Raw]:
+def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria, chain_id: int) -> list[Raw]:
     def is_match(call: _Call) -> bool:
+        if call.chain_id not in (None, hex(chain_id)):
+            return False
         pairs = (call.sender, criteria.from_address), (call.recipient, criteria.to_address)
         results = [address in wanted for address, wanted in pairs if wanted]
         return any(results) if results and criteria.mode == "union" else all(results)
@@ -228,7 +237,8 @@ def _select_calls(traces: list[TransactionTrace], criteria: api.TraceCriteria) -
     return [call for call in _list_calls(traces) if is_match(_decode_call(call))]
 
 
-def _format_replay(trace: TransactionTrace) -> Raw:
+def _format_replay(trace: TransactionTrace, types: api.TraceTypes) -> Raw:
+    _check_types(types, trace.has_crossed)
     if trace.json is None:
         return encode(_NO_TRACE | {"transactionHash": trace.hash})
     parts = split_object(trace.json)

@@ -15,18 +15,28 @@ from msgspec import Raw
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId
-from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_state_error
+from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_peer_error, make_missing_state_error
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.calls import CallState
+from sequencer.node.rpc.eth.tracing.crossings import label_flat_calls, label_nested_calls
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
+from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
+from sequencer.protocol.ethereum.cross_chain import SystemTransaction
+from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.vm.evm.execution import Execution, Tracer
-from sequencer.vm.evm.replay import Replay
+from sequencer.vm.evm.execution import Environment, Execution, Tracer
+from sequencer.vm.evm.replay import Replay, ReplayedChain
+from sequencer.vm.interface import BlockContext
 
 UNDONE = "bundle aborted"
 """The error of a transaction's outermost call if that call succeeded and was then undone."""
 NOT_RUN = "transaction did not run, because its bundle had already aborted"
+ONE_STATE = (
+    "the transaction makes a cross-chain call, and the prestateTracer, stateDiff and vmTrace know the state of only "
+    "one chain; use the callTracer, the trace type `trace` or the list of opcodes"
+)
 
 
 class TransactionTrace(NamedTuple):
@@ -36,8 +46,10 @@ class TransactionTrace(NamedTuple):
     position: int
     json: bytes | None
     """None if the transaction did not run."""
-    is_undone: bool
+    is_undone: bool = False
     """Whether it succeeded, but its bundle aborted."""
+    has_crossed: bool = False
+    """Whether it ran on more than one chain."""
 
     @property
     def hash(self) -> str:
@@ -61,26 +73,60 @@ class Recorder:
         """Apply a checked transaction to the state, and return its result with the trace."""
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
-        self.count(len(execution.trace))
-        return execution
+        return execution._replace(trace=await self._finish(execution, tracer, self._chain.rollup.chain_id))
 
     async def trace_block(self, block: EvmBlock, tracer: Tracer, only: int | None = None) -> list[TransactionTrace]:
-        """Return the traces of a block's transactions, or `only` that of the one at this index."""
+        """Return the traces of a block's transactions, or `only` that of the one at this index.
+
+        A system transaction has the trace of its source.
+        """
         if not block.transactions:
             return []
-        number = block.header.number
-        if (inputs := await self._chain.backend.read_inputs(self._chain.rollup.id, number)) is None:
-            raise make_missing_state_error(number - 1, self._chain.genesis)
-        replay, traces = Replay(self._chain.make_vm(await self._chain.get_state(number - 1)), block, inputs), []
-        for _ in range(only or 0):
-            await run_sliced(replay.run_next())
-        for index in range(len(block.transactions)) if only is None else (only,):
+        indices = range(len(block.transactions)) if only is None else (only,)
+        wanted = {self._find_source(block.transactions[index]): index for index in indices}
+        replay, traces = await self._open_replay(block), []
+        while wanted:
+            leg = replay.next_leg
+            assert leg is not None
+            chain_id = leg.chain.environment.chain_id
+            if (index := wanted.pop((chain_id, leg.included.hash), None)) is None:
+                await run_sliced(replay.run_next())
+                continue
             with _report_size():
                 execution = await run_sliced(replay.run_next(self._limit(tracer)))
-            self.count(len(execution.trace) if execution else 0)
-            is_undone = execution is not None and execution.error is None and not block.transactions[index].is_success
-            traces.append(TransactionTrace(block, index, execution.trace if execution else None, is_undone))
+            if execution is None:
+                traces.append(TransactionTrace(block, index, None))
+            else:
+                is_undone = execution.error is None and not leg.included.is_success
+                json = await self._finish(execution, tracer, chain_id)
+                traces.append(TransactionTrace(block, index, json, is_undone, bool(execution.called_chains)))
         return traces
+
+    def _find_source(self, included: IncludedTransaction) -> tuple[int, bytes]:
+        """Return the chain id and the hash of the transaction that ran for this one."""
+        if (system := SystemTransaction.parse(included.raw)) is not None:
+            return system.source_chain_id, system.source_hash
+        return self._chain.rollup.chain_id, included.hash
+
+    async def _open_replay(self, block: EvmBlock) -> Replay:
+        chain, number = self._chain, block.header.number
+        if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:
+            raise make_missing_state_error(number - 1, chain.genesis)
+        environment = Environment.from_header(chain.rollup.chain_id, block.header)
+        parts = [
+            ReplayedChain(chain.make_vm(await chain.get_state(number - 1)), environment, block.transactions, inputs)
+        ]
+        if (linkage := inputs.linkage) is not None:
+            parts += [await _open_peer(peer, linkage) for key, peer in chain.peers.items() if key in linkage.chain_ids]
+        return Replay(parts)
+
+    async def _finish(self, execution: Execution, tracer: Tracer, chain_id: int) -> bytes:
+        """Return the trace, with the chain of each frame if there are several, and count its size."""
+        json = execution.trace
+        if execution.called_chains:
+            json = await run_metered_thread(lambda: _label_chains(execution.trace, tracer, chain_id))
+        self.count(len(json))
+        return json
 
     async def trace_transaction(self, digest: bytes, tracer: Tracer) -> TransactionTrace | None:
         """Return the trace of a transaction, or None if it is in no block."""
@@ -92,6 +138,33 @@ class Recorder:
 
     def _limit(self, tracer: Tracer) -> Tracer:
         return tracer._replace(max_bytes=min(tracer.max_bytes, self._bytes_left))
+
+
+async def _open_peer(peer: Chain, linkage: Linkage) -> ReplayedChain:
+    """Return another chain's part of a height, at which it need not have sealed a block."""
+    before = await peer.backend.read_state_at(peer.rollup.id, linkage.height - 1)
+    after = await peer.backend.read_state_at(peer.rollup.id, linkage.height)
+    if before is None or after is None:
+        raise make_missing_peer_error(peer)
+    vm = peer.make_vm(before)
+    environment = vm.get_environment(BlockContext(linkage.height, linkage.time_ms))
+    if read_head(after).number != environment.number:
+        return ReplayedChain(vm, environment, (), BlockInputs())
+    if (inputs := await peer.backend.read_inputs(peer.rollup.id, environment.number)) is None:
+        raise make_missing_peer_error(peer)
+    return ReplayedChain(vm, environment, (await require_block(peer, environment.number)).transactions, inputs)
+
+
+def _label_chains(json: bytes, tracer: Tracer, chain_id: int) -> bytes:
+    if tracer.is_parity:
+        parts = split_object(json)
+        return msgspec.json.encode(parts | {"trace": Raw(label_flat_calls(parts["trace"], chain_id))})
+    match msgspec.json.decode(tracer.options).get("tracer"):
+        case "callTracer":
+            return label_nested_calls(json, chain_id)
+        case "flatCallTracer":
+            return label_flat_calls(json, chain_id)
+    return json
 
 
 async def require_block(chain: Chain, block: BlockId) -> EvmBlock:
