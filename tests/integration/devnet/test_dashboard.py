@@ -14,6 +14,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from sequencer.api.contracts import CREATE2_DEPLOYER, load_contract
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.bundle import EXAMPLE_DRAFT
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
@@ -90,6 +91,15 @@ async def bridge_tokens(url: str) -> tuple[str, SignedItem, SignedItem]:
         await client.submit(aborted := await client.sign_bundle([burn, wrong_claim, claim]))
         await client.wait(aborted)
     return f"0x{token.hex()}", committed, aborted
+
+
+async def deploy_remotely(url: str) -> SignedItem:
+    """Send a transaction on evm-a that creates a contract on evm-b, whose constructor emits a log."""
+    data = encode_call("call(uint256,address,bytes)", 902, CREATE2_DEPLOYER, bytes(32) + bytes.fromhex("5f5fa0"))
+    async with EvmClient(url) as client:
+        await client.submit(item := await client.sign_bundle([Call("evm-a", CALLS_ADDRESS, data, key=derive_key(2))]))
+        await client.wait(item)
+    return item
 
 
 def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network: DevnetProcess, page: Page) -> None:
@@ -197,6 +207,21 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
         expect(title).to_have_text(expected)
     page.locator("#details").get_by_role("link", name=receipt["transactionHash"][:10]).click()
     expect(title).to_have_text("Bundle")
+
+
+def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProcess, page: Page) -> None:
+    source = f"0x{trio.run(deploy_remotely, network.ready['rpc']).hashes[0].hex()}"
+    receipt = network.call(f"{network.ready['rpc']}/evm/evm-a", "eth_getTransactionReceipt", hash=source)
+    page.goto(f"{network.ready['dashboard']}#{source}")
+    details = page.locator("#details")
+    expect(details.locator(".calls strong")).to_have_text(["On evm-a:", "On evm-b:"])
+    expect(details.locator("h4").last).to_have_text("Effects on evm-b")
+    expect(details.locator(".logs li")).to_have_count(1)
+
+    details.get_by_role("link", name=receipt["remoteTransactions"][0]["hash"][:10]).click()
+    expect(details.locator("h2")).to_have_text("System transaction on evm-b")
+    details.get_by_role("link", name=source[:10]).click()
+    expect(details.locator("h2")).to_have_text("Transaction")
 
 
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:

@@ -81,13 +81,16 @@ export async function describeEvmBlock(name, id) {
 }
 
 /** Returns a transaction's fields, logs and call tree, or null if the chain does not have it. */
-export async function describeEvmTransaction(name, hash) {
+export async function describeEvmTransaction(chains, name, hash) {
   const transaction = await callChain(name, "eth_getTransactionByHash", hash);
   if (!transaction) return null;
   const receipt = await callChain(name, "eth_getTransactionReceipt", hash);
+  const nameOf = (chainId) => chains.find((each) => Number(each.evm_chain_id) === Number(chainId)).name;
+  const { sourceTransaction: source, remoteTransactions: remotes = [] } = receipt ?? {};
   const fields = listFields({
     Hash: code(hash),
     Block: receipt && blockLink(name, receipt.blockNumber),
+    Source: source && [hashLink(source.hash), ` on ${nameOf(source.chainId)}, whose cross-chain calls this system transaction records`],
     Sender: [addressLink(transaction.from), ` with nonce ${formatQuantity(transaction.nonce)}`],
     Target: transaction.to ? addressLink(transaction.to) : ["a new contract", Number(receipt?.status) === 1 && [" at ", addressLink(receipt.contractAddress)]],
     Value: formatEther(transaction.value),
@@ -96,9 +99,19 @@ export async function describeEvmTransaction(name, hash) {
       : `at most ${formatQuantity(transaction.gas)}`,
   });
   if (!receipt) return fields;
-  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer" }).then(drawCallTree, (error) =>
-    note(`There is no trace: ${error.message}.`));
-  return [fields, html("h4", {}, "Calls"), calls, html("h4", {}, "Logs"), listLogs(receipt)];
+  const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer" }).then(
+    (root) => drawCallTree(root, nameOf),
+    (error) => note(`There is no trace: ${error.message}.`),
+  );
+  const effects = await Promise.all(remotes.map((remote) => describeRemoteEffects(nameOf(remote.chainId), remote.hash)));
+  return [fields, html("h4", {}, "Calls"), calls, html("h4", {}, "Logs"), listLogs(receipt), effects];
+}
+
+/** Returns what a transaction did on another chain, given its system transaction there. */
+async function describeRemoteEffects(name, hash) {
+  const receipt = await callChain(name, "eth_getTransactionReceipt", hash);
+  const fields = listFields({ "System transaction": hashLink(hash), Block: receipt && blockLink(name, receipt.blockNumber) });
+  return [html("h4", {}, `Effects on ${name}`), fields, receipt && listLogs(receipt)];
 }
 
 function listLogs({ logs, status }) {
@@ -107,12 +120,13 @@ function listLogs({ logs, status }) {
   return [html("ol", { class: "logs" }, rows), noteOmitted(rows.length, logs.length, "logs")];
 }
 
-function drawCallTree(root) {
-  const flatten = (frame, depth) => [{ frame, depth }, ...(frame.calls ?? []).flatMap((child) => flatten(child, depth + 1))];
+function drawCallTree(root, nameOf) {
+  const flatten = (frame, depth, parent) => [{ frame, depth, parent }, ...(frame.calls ?? []).flatMap((child) => flatten(child, depth + 1, frame))];
   const calls = flatten(root, 0);
-  const rows = calls.slice(0, MAX_CALLS).map(({ frame, depth }) => {
+  const rows = calls.slice(0, MAX_CALLS).map(({ frame, depth, parent }) => {
+    const chain = frame.chainId !== parent?.chainId && [html("strong", {}, `On ${nameOf(frame.chainId)}:`), " "];
     const indent = Array.from({ length: Math.min(depth, MAX_INDENT) }, () => html("span", { class: "indent" }));
-    return html("li", { "aria-level": depth + 1 }, indent, html("div", {}, describeCall(frame, depth)));
+    return html("li", { "aria-level": depth + 1 }, indent, html("div", {}, chain, describeCall(frame, depth)));
   });
   return [html("ol", { class: "calls" }, rows), noteOmitted(rows.length, calls.length, "calls")];
 }

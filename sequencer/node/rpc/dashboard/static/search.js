@@ -33,12 +33,13 @@ export async function showSearchResult(chain) {
 /** Returns a title followed by the content, or throws an Error that explains why there is no result. */
 async function find(chain, fragment) {
   const query = decodeURIComponent(fragment.slice(1)).trim();
-  const names = listChains(chain.status ?? (await call("seq_status"))).map(({ name }) => name);
+  const chains = listChains(chain.status ?? (await call("seq_status")));
+  const names = chains.map(({ name }) => name);
   if (/^\d{1,15}$/.test(query)) return findHeight(chain, names, Number(query));
   const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
   if (name) return findEvmBlock(names, name, number);
   const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{40}|[0-9a-f]{64})$/)?.[1];
-  if (digits) return digits.length === 40 ? findAddress(names, `0x${digits}`) : findHash(chain, names, `0x${digits}`);
+  if (digits) return digits.length === 40 ? findAddress(names, `0x${digits}`) : findHash(chain, chains, `0x${digits}`);
   const example = names.length ? `, or a rollup and a block number such as “${names[0]} 7”` : "";
   throw new Error(`“${query}” is not a valid search. Enter an Ethereum address, a hash, a height${example}.`);
 }
@@ -62,18 +63,19 @@ async function findAddress(names, address) {
   return ["Address", code(address), await Promise.all(names.map((name) => describeAccount(name, address)))];
 }
 
-async function findHash(chain, names, hash) {
+async function findHash(chain, chains, hash) {
   const height = chain.heightsByDigest.get(hash);
   if (height) return describeBlock(chain, height);
-  // This method also finds a bundle by the hash of a leg.
-  const report = names.length ? await call("seq_getRawBundle", [hash]) : null;
+  // This method also finds a bundle by the hash of a leg or of a system transaction.
+  const report = chains.length ? await call("seq_getRawBundle", [hash]) : null;
+  const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
   const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
-  if (receipt.status !== "unknown") return describeTransaction(receipt, report);
-  for (const name of names) {
+  if (receipt.status !== "unknown" && !isSystem) return describeTransaction(chains, receipt, report);
+  for (const { name } of chains) {
     const block = await describeEvmBlock(name, hash);
     if (block) return block;
-    const transaction = await describeEvmTransaction(name, hash);
-    if (transaction) return [`Transaction on ${name}`, transaction];
+    const transaction = await describeEvmTransaction(chains, name, hash);
+    if (transaction) return [`${isSystem ? "System transaction" : "Transaction"} on ${name}`, transaction];
   }
   throw new Error(`The node has no transaction or block ${hash}. Search for older blocks of the sequencer by height.`);
 }
@@ -93,7 +95,7 @@ async function describeBlock({ committee }, height) {
   return [`Sequencer block ${height}`, fields, transactions.length > 0 && listTransactions(transactions.slice(0, MAX_LISTED_TRANSACTIONS))];
 }
 
-async function describeTransaction(receipt, report) {
+async function describeTransaction(chains, receipt, report) {
   const fields = listFields({
     Id: code(receipt.id),
     Status: [statusLabel(receipt.status), receipt.is_final && " and final"],
@@ -107,7 +109,7 @@ async function describeTransaction(receipt, report) {
   });
   if (receipt.is_encrypted) return ["Encrypted bundle", fields];
   const title = receipt.legs?.length > 1 ? "Bundle" : "Transaction";
-  if (report) return [title, fields, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(receipt, leg, index)))];
+  if (report) return [title, fields, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
   const describeLeg = ({ reason, expected, actual }) => {
     if (reason) return [describeFailure(reason), expected && `; expected ${expected}, got ${actual}`];
     return { committed: "executed", aborted: "no effect" }[receipt.status];
@@ -116,7 +118,7 @@ async function describeTransaction(receipt, report) {
   return [title, fields, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
 }
 
-async function describeEvmLeg(receipt, { hash, status, error }, index) {
+async function describeEvmLeg(chains, receipt, { hash, status, error }, index) {
   const { rollup } = receipt.legs[index];
   const result = {
     succeeded: receipt.status === "committed" ? statusLabel("committed", "succeeded") : statusLabel("undone", "succeeded, then undone"),
@@ -124,6 +126,6 @@ async function describeEvmLeg(receipt, { hash, status, error }, index) {
     skipped: statusLabel("skipped", "did not run"),
   }[status];
   const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
-  const details = (await describeEvmTransaction(rollup, hash)) ?? listFields({ Hash: code(hash) });
+  const details = (await describeEvmTransaction(chains, rollup, hash)) ?? listFields({ Hash: code(hash) });
   return html("article", {}, heading, error && html("p", { class: "failure" }, error), details);
 }
