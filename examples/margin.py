@@ -9,15 +9,13 @@ import sys
 from collections.abc import Mapping
 
 from examples.margin_market import MarginClient, Market, Position
-from examples.session import ExampleSession, run_as_script, run_example
+from examples.session import ExampleSession, find_error, get_two_chains, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient, RevertedError, verify_proof
+from sequencer.sdk.evm import EvmClient, verify_proof
 
 BORROWER_KEY, LENDER_KEY, ORACLE_KEY = derive_key(5), derive_key(6), derive_key(7)
 BORROWER, LENDER = get_address(BORROWER_KEY), get_address(LENDER_KEY)
@@ -48,22 +46,11 @@ async def deploy_market(evm: EvmClient, home: int, remote: int) -> Market:
     return market
 
 
-async def find_error(evm: EvmClient, legs: list[Call]) -> str:
-    """Try to send a bundle, and return why it fails, or an empty string if it commits."""
-    try:
-        await evm.send_bundle(legs)
-    except RevertedError as error:
-        return str(error)
-    return ""
-
-
 async def run(session: ExampleSession) -> dict[str, object]:
     """Open a loan, try to reuse its collateral, lower the price twice, and check the balances on both chains."""
     log = session.log
     async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
-        if len(evm.rollups) < 2:
-            raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
-        (home, home_name), (remote, remote_name) = [(each.chain_id, each.name) for each in evm.rollups[:2]]
+        (home, home_name), (remote, remote_name) = get_two_chains(evm)
         log(f"Deploying a market that lends dollars on {home_name} against gold on {home_name} and {remote_name}.")
         market = await deploy_market(evm, home, remote)
         client = MarginClient(evm, market)
@@ -99,12 +86,12 @@ async def run(session: ExampleSession) -> dict[str, object]:
         await client.publish_price(SAFE_PRICE * UNIT, key=ORACLE_KEY)
         held = await report()
 
-        log(f"\nGold falls to {LOW_PRICE}. The bundle that sets the price also liquidates her.")
+        log(f"\nGold falls to {LOW_PRICE}. The transaction that sets the price also liquidates her.")
         item = (await client.publish_price(LOW_PRICE * UNIT, key=ORACLE_KEY))[0].item
         assert item is not None
         receipt = verify_proof(await evm.fetch_proof(item), session.client.light, item.hashes)
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
-        log(f"  0x{item.id.hex()}: {status} on both chains at height {receipt.height}, verified offline")
+        log(f"  0x{item.id.hex()}: {status} at height {receipt.height}, verified offline")
         closed = await report()
 
         await evm.send_bundle(

@@ -1,6 +1,6 @@
 """A client for the `Margin` contract, which lends on one EVM rollup against collateral on several.
 
-`Market` builds the legs of each operation, and `MarginClient` sends and reads. Chains are EIP-155 ids, amounts are in
+`Market` builds the calls of each operation, and `MarginClient` sends and reads. Chains are EIP-155 ids, amounts are in
 the tokens' base units, and a price is the debt that 10**18 base units of collateral are worth. See
 docs/guides/margin.md.
 """
@@ -15,8 +15,8 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome
 
-LIQUIDATION_GAS, SETTLEMENT_GAS = 3_000_000, 100_000
-"""Limits for the worst case. A borrower could make an estimate too low by changing a position after the simulation.
+LIQUIDATION_GAS = 3_000_000
+"""The limit for the worst case. A borrower could make an estimate too low by changing a position after the simulation.
 
 A liquidation takes eight accounts, and then more for as long as its gas lasts.
 """
@@ -24,7 +24,7 @@ A liquidation takes eight accounts, and then more for as long as its gas lasts.
 
 @dataclass(frozen=True, slots=True)
 class Market:
-    """The terms of a market, which determine its address. The `make_` methods return the legs of one bundle."""
+    """The terms of a market, which determine its address. The `make_` methods return calls that a bundle can join."""
 
     lender: bytes
     oracle: bytes
@@ -66,15 +66,11 @@ class Market:
         return [
             self._make_approval(chain, self.collateral_tokens[chain], amount, key),
             self._make_call(chain, key, "pledge(address,uint112)", account or get_address(key), amount),
-            self._make_call(self.home_chain, key, "creditPledge(uint256)", chain),
         ]
 
     def make_release(self, chain: int, amount: int, *, key: bytes) -> list[Call]:
         """Return collateral to the sender. Any debt must keep 150% cover at a fresh price."""
-        return [
-            self._make_call(self.home_chain, key, "release(uint256,uint112)", chain, amount),
-            self._make_call(chain, key, "settleRelease()"),
-        ]
+        return [self._make_call(self.home_chain, key, "release(uint256,uint112)", chain, amount)]
 
     def make_credit_limit(self, amount: int, *, key: bytes) -> list[Call]:
         """Let borrowers draw `amount` from the lender, who must be the sender. Repayments do not restore the limit."""
@@ -93,21 +89,15 @@ class Market:
 
     def make_price_update(self, price: int, time: int, *, key: bytes, gas: int = LIQUIDATION_GAS) -> list[Call]:
         """Set the price that the oracle observed at the Unix `time`, and liquidate as many accounts as `gas` allows."""
-        return self._make_liquidation(key, gas, "setPrice(uint112,uint64)", price, time)
+        return [self._make_call(self.home_chain, key, "setPrice(uint112,uint64)", price, time, gas=gas)]
 
     def make_liquidation(self, *, key: bytes, gas: int = LIQUIDATION_GAS) -> list[Call]:
         """Liquidate as many accounts as `gas` allows, at the current price. Anyone may send this."""
-        return self._make_liquidation(key, gas, "liquidate()")
+        return [self._make_call(self.home_chain, key, "liquidate()", gas=gas)]
 
     def make_collection(self, *, key: bytes) -> list[Call]:
         """Pay the seized collateral to the lender on every chain. Anyone may send this."""
-        return [self._make_call(chain, key, "collect()") for chain in self.collateral_tokens]
-
-    def _make_liquidation(self, key: bytes, gas: int, signature: str, *arguments: object) -> list[Call]:
-        settlements = (
-            self._make_call(chain, key, "settleLiquidation()", gas=SETTLEMENT_GAS) for chain in self.collateral_tokens
-        )
-        return [self._make_call(self.home_chain, key, signature, *arguments, gas=gas), *settlements]
+        return [self._make_call(self.home_chain, key, "collect(uint256)", chain) for chain in self.collateral_tokens]
 
     def _make_approval(self, chain: int, token: bytes, amount: int, key: bytes) -> Call:
         return Call(chain, token, encode_call("approve(address,uint256)", self.address, amount), key=key)
@@ -146,11 +136,11 @@ class MarginClient:
         """Set the price, and send further liquidations until no account is below 120% cover.
 
         `time` is the Unix time of the observation, and defaults to the current time of the home chain. `gas` limits
-        each bundle's leg on the home chain. Returns the outcome of each bundle.
+        each transaction. Returns the outcome of each.
 
         Raises:
-            RevertedError: A bundle aborted, for example because the price became stale. Earlier ones remain in effect,
-                and the next price continues their work.
+            RevertedError: A transaction failed, for example because the price became stale. Earlier ones remain in
+                effect, and the next price continues their work.
         """
         market = self.market
         if time is None:
@@ -159,7 +149,7 @@ class MarginClient:
             call = {"data": "0x425f5260205ff3"}  # This creation code returns the timestamp of its block.
             upcoming = await self.evm.request(market.home_chain, "eth_call", call, "pending")
             time = max(int(block["timestamp"], 16), int(upcoming, 16) - 1)
-        outcomes = [await self.evm.send_bundle(market.make_price_update(price, time, key=key, gas=gas))]
+        outcomes = [await self.evm.transact(*market.make_price_update(price, time, key=key, gas=gas))]
         while await self.evm.read(market.home_chain, market.address, "needsLiquidation()(bool)"):
-            outcomes.append(await self.evm.send_bundle(market.make_liquidation(key=key, gas=gas)))
+            outcomes.append(await self.evm.transact(*market.make_liquidation(key=key, gas=gas)))
         return outcomes

@@ -19,12 +19,14 @@ from sequencer.api.errors import ErrorCode, explain_abort
 from sequencer.api.results import StateResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, EvmClient, RevertedError
 from sequencer.sdk.transport import Endpoint
 from sequencer.vm import make_balance_key
 from sequencer.vm.discovery import find_standard_operations
@@ -42,6 +44,22 @@ def describe_outcome(receipt: VerifiedReceipt) -> str:
     if receipt.status is Status.COMMIT:
         return f"committed at height {receipt.height}"
     return f"aborted at height {receipt.height}. {explain_abort(receipt.reason)}"
+
+
+def get_two_chains(evm: EvmClient) -> list[tuple[int, str]]:
+    """Return the chain ids and names of the first two embedded EVM rollups, or raise `LocalError`."""
+    if len(evm.rollups) < 2:
+        raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
+    return [(each.chain_id, each.name) for each in evm.rollups[:2]]
+
+
+async def find_error(evm: EvmClient, legs: list[Call]) -> str:
+    """Try to send a bundle, and return why it fails, or an empty string if it commits."""
+    try:
+        await evm.send_bundle(legs)
+    except RevertedError as error:
+        return str(error)
+    return ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ def test_price_move_liquidates_on_both_rollups(devnet: DevnetProcess) -> None:
     assert result["seized"] == {"evm-a": str(4 * 10**18), "evm-b": str(10 * 10**18)}
 
 
-async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another_bundle(devnet: DevnetProcess) -> None:
+async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another(devnet: DevnetProcess) -> None:
     async with EvmClient(devnet.ready["validators"][0]["rpc"]) as evm:
         tokens = []
         for chain, holder in ((901, LENDER_KEY), (902, BORROWER_KEY)):
@@ -37,4 +37,4 @@ async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another_
         first, second = await client.publish_price(75 * UNIT, key=ORACLE_KEY, gas=500_000)
         assert first.height < second.height
         assert [(await client.get_position(get_address(key))).debt for key in keys] == [0] * 10
-        assert await evm.read(902, market.address, "seized()(uint256)") == 10 * 14 * UNIT
+        assert await evm.read(901, market.address, "seized(uint256)(uint256)", 902) == 10 * 14 * UNIT

@@ -1,4 +1,4 @@
-"""The margin contract and its client's bundles in the execution engine."""
+"""The margin contract and its client's calls in the execution engine."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from examples.margin_market import LIQUIDATION_GAS, Market, Position
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.revert import decode_revert_reason
-from sequencer.protocol.ethereum.state import make_storage_key, read_code, read_storage
+from sequencer.protocol.ethereum.state import make_storage_key, read_code
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, bind_and_sign
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
-from tests.support.core.evm import CHAIN_A, CHAIN_B, FOREVER, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
+from sequencer.sdk.evm import Call
+from tests.support.core.client_calls import ClientHarness
+from tests.support.core.contracts import COMMITTED
+from tests.support.core.evm import CHAIN_A, CHAIN_B, ROLLUPS, make_evm_genesis
 
 HOME, REMOTE = CHAIN_A, CHAIN_B
 FOUR_REMOTES = (REMOTE, 903, 904, 905)
 KEYS = [derive_key(index) for index in range(10)]
 LENDER, ORACLE, BORROWER, OTHER = KEYS[:4]
 UNIT, SUPPLY, MIN_DEBT, MAX_AGE = 10**18, 2**120, 100, 60
-COMMITTED, UNCOVERED, STALE = "committed", "Margin: insufficient collateral", "Margin: stale price"
-NO_MESSAGE, TOO_SMALL = "Mailbox: no such message", "Margin: below the minimum loan"
+UNCOVERED, STALE = "Margin: insufficient collateral", "Margin: stale price"
+WRONG_CALLER, TOO_SMALL = "MultiChain: wrong caller", "Margin: below the minimum loan"
 OPEN = Position(1000, {REMOTE: 10, HOME: 5})
 """The position of the `loan` fixture, which has 150% cover at a price of 100."""
 GENESIS = make_evm_genesis(evm_gas_per_second=10**9, evm_gas_burst=10**8)
@@ -54,36 +54,7 @@ def find_slot(slot: int, *keys: bytes | int) -> int:
     return slot
 
 
-class Bundles(EvmHarness):
-    """Sends the client's legs as bundles."""
-
-    @property
-    def time(self) -> int:
-        return self.engine.header.time_ms // 1000
-
-    def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
-        rollup = next(each for each in self.genesis.rollups if each.chain_id == chain_id)
-        return read_storage(self.engine.get_state(rollup.id), address, slot)
-
-    def encode(self, calls: Sequence[Call], gas: int = 400_000) -> bytes:
-        legs = [
-            self.make(int(each.rollup), each.sender, to=each.to, data=each.data, gas=each.gas or gas) for each in calls
-        ]
-        item = bind_and_sign(self.genesis.chain_id, legs, [each.key or b"" for each in calls], FOREVER)
-        return encode_evm_item([each.raw for each in item.transactions], FOREVER)
-
-    def send(self, calls: Sequence[Call], gas: int = 400_000) -> str:
-        """Execute one bundle, and describe its outcome by the revert reason or abort reason."""
-        block = self.run(self.encode(calls, gas))
-        (result,) = block.results
-        if result.status is Status.COMMIT:
-            return COMMITTED
-        included = [transaction for sealed in block.evm_blocks for transaction in sealed.transactions]
-        reasons = (decode_revert_reason(transaction.revert_data) for transaction in included)
-        return next(filter(None, reasons), result.reason.partition("@")[0].rpartition(":")[2])
-
-
-class Chains(Bundles):
+class Chains(ClientHarness):
     """Chains with a market whose price is 100. The borrower holds all gold, and the lender all dollars."""
 
     def __init__(self, collateral_chains: Sequence[int] = (REMOTE, HOME)) -> None:
@@ -119,7 +90,9 @@ class Chains(Bundles):
         return Position(debt, pledged)
 
     def get_seized(self) -> dict[int, int]:
-        return {chain: self.get_storage(chain, self.address, 2) for chain in self.market.collateral_tokens}
+        return {
+            chain: self.get_storage(HOME, self.address, find_slot(2, chain)) for chain in self.market.collateral_tokens
+        }
 
     def get_gold(self, owner: bytes) -> dict[int, int]:
         tokens = self.market.collateral_tokens
@@ -147,7 +120,6 @@ def test_one_pledge_cannot_back_two_loans_or_be_released_under_one(loan: Chains)
     elsewhere = replace(market.make_borrow(1000, key=BORROWER)[0], rollup=REMOTE)
     assert loan.send([elsewhere]) == "Margin: not the home chain"
     pledge, borrow = market.make_pledge(REMOTE, 15, key=BORROWER), market.make_borrow(1000, key=BORROWER)
-    assert loan.send([*pledge, pledge[-1]]) == NO_MESSAGE
     assert loan.send(pledge + borrow + borrow) == UNCOVERED
     assert loan.send(pledge + borrow + market.make_release(REMOTE, 15, key=BORROWER)) == UNCOVERED
     assert loan.get_position() == OPEN
@@ -161,15 +133,14 @@ def test_repayment_frees_the_collateral_and_may_not_leave_a_small_loan(loan: Cha
     assert loan.send(market.make_repay(5000, key=BORROWER)) == COMMITTED
     assert loan.get_storage(HOME, market.debt_token, find_slot(0, market.lender)) == SUPPLY
     release = market.make_release(REMOTE, 10, key=BORROWER)
-    assert loan.send([*release, release[-1]]) == NO_MESSAGE
+    assert loan.send(2 * release) == "Margin: exceeds the pledge"
     assert loan.send(market.make_release(HOME, 6, key=BORROWER)) == "Margin: exceeds the pledge"
     assert loan.send(release + market.make_release(HOME, 5, key=BORROWER)) == COMMITTED
     assert loan.get_gold(get_address(BORROWER)) == {REMOTE: SUPPLY, HOME: SUPPLY}
 
 
-def test_price_below_120_percent_cover_liquidates_on_all_chains_or_on_none(loan: Chains) -> None:
+def test_price_below_120_percent_cover_liquidates_on_all_chains(loan: Chains) -> None:
     assert loan.set_price(80 * UNIT) == COMMITTED
-    assert loan.send(loan.market.make_price_update(80 * UNIT - 1, loan.time, key=ORACLE)[:-1]) == "UNTAKEN_MESSAGE"
     assert (loan.get_position(), loan.get_seized()) == (OPEN, {REMOTE: 0, HOME: 0})
     assert loan.set_price(80 * UNIT - 1) == COMMITTED
     assert (loan.get_position(), loan.get_seized()) == (Position(0, {REMOTE: 0, HOME: 1}), {REMOTE: 10, HOME: 4})
@@ -178,15 +149,12 @@ def test_price_below_120_percent_cover_liquidates_on_all_chains_or_on_none(loan:
     assert loan.get_gold(loan.address) == {REMOTE: 0, HOME: 1}
 
 
-def test_loan_against_four_other_chains_is_liquidated_on_all_of_them_or_on_none() -> None:
+def test_loan_against_four_other_chains_is_liquidated_on_all_of_them() -> None:
     chains = Chains(FOUR_REMOTES)
     market, amounts = chains.market, dict(zip(FOUR_REMOTES, (5, 4, 3, 3), strict=True))
     pledges = [leg for chain, amount in amounts.items() for leg in market.make_pledge(chain, amount, key=BORROWER)]
     assert chains.send(pledges + market.make_borrow(1001, key=BORROWER)) == UNCOVERED
     assert chains.send(pledges + market.make_borrow(1000, key=BORROWER)) == COMMITTED
-    for omitted in range(1, 5):
-        legs = market.make_price_update(75 * UNIT, chains.time, key=ORACLE)
-        assert chains.send(legs[:omitted] + legs[omitted + 1 :]) == "UNTAKEN_MESSAGE"
     assert chains.get_position() == Position(1000, amounts)
     assert chains.set_price(75 * UNIT) == COMMITTED
     assert chains.get_position() == Position(0, dict.fromkeys(FOUR_REMOTES, 0) | {905: 1})
@@ -204,8 +172,11 @@ def test_one_price_update_liquidates_64_accounts_at_the_same_height() -> None:
         storage |= {find_slot(1, loan, chain): 1 for chain in (REMOTE, HOME)}
     chains = Chains()
     full = copy_market(chains, storage)
+    assert full.send(chains.market.make_price_update(1, full.time, key=ORACLE)) == COMMITTED
+    assert 30 < full.get_storage(HOME, chains.address, find_slot(2, HOME)) < 64
+    full = copy_market(chains, storage)
     assert full.send(chains.market.make_price_update(1, full.time, key=ORACLE, gas=7_600_000)) == COMMITTED
-    assert [full.get_storage(chain, chains.address, 2) for chain in (REMOTE, HOME)] == [64, 64]
+    assert [full.get_storage(HOME, chains.address, find_slot(2, chain)) for chain in (REMOTE, HOME)] == [64, 64]
 
 
 def test_lender_bears_a_shortfall_without_taking_from_other_accounts(loan: Chains) -> None:
@@ -215,7 +186,7 @@ def test_lender_bears_a_shortfall_without_taking_from_other_accounts(loan: Chain
     assert loan.get_position(OTHER) == Position(MIN_DEBT, {REMOTE: 1000, HOME: 0})
 
 
-@pytest.mark.parametrize("attack", ["half a bundle", "nonce gap", "move collateral", "change account", "repay"])
+@pytest.mark.parametrize("attack", ["nonce gap", "move collateral", "change account", "repay"])
 def test_borrower_who_goes_first_can_neither_delay_nor_revert_a_liquidation(loan: Chains, attack: str) -> None:
     market = loan.market
     liquidation = loan.encode(market.make_price_update(75 * UNIT, loan.time, key=ORACLE))
@@ -223,7 +194,6 @@ def test_borrower_who_goes_first_can_neither_delay_nor_revert_a_liquidation(loan
     leave = repay + market.make_release(REMOTE, 10, key=BORROWER)
     reopen = market.make_pledge(REMOTE, 15, key=BORROWER, account=get_address(OTHER))
     legs, seized = {
-        "half a bundle": (pledge[:-1], {REMOTE: 10, HOME: 4}),
         "nonce gap": (repay, {REMOTE: 10, HOME: 4}),
         "move collateral": (pledge + market.make_release(REMOTE, 10, key=BORROWER), {REMOTE: 0, HOME: 14}),
         "change account": (leave + reopen + market.make_borrow(1000, key=OTHER), {REMOTE: 14, HOME: 0}),
@@ -294,7 +264,7 @@ def make_full_heap() -> dict[int, int]:
     return storage
 
 
-def copy_market(chains: Chains, storage: dict[int, int]) -> Bundles:
+def copy_market(chains: Chains, storage: dict[int, int]) -> ClientHarness:
     """Return new chains whose genesis has the market's contract, with this storage on the home chain."""
     address, chain_ids = chains.address, list(chains.market.collateral_tokens)
     code = read_code(chains.engine.get_state(ROLLUPS[HOME]), chains.get_account(HOME, address).code_hash)
@@ -305,7 +275,7 @@ def copy_market(chains: Chains, storage: dict[int, int]) -> Bundles:
         replace(each, state=tuple(sorted([*each.state, *entries.items()]))) if each.chain_id == HOME else each
         for each in genesis.rollups
     ]
-    return Bundles(replace(genesis, rollups=tuple(rollups)))
+    return ClientHarness(replace(genesis, rollups=tuple(rollups)))
 
 
 def test_liquidation_with_the_most_loans_and_chains_takes_eight_and_never_runs_out_of_gas() -> None:
@@ -314,42 +284,38 @@ def test_liquidation_with_the_most_loans_and_chains_takes_eight_and_never_runs_o
     for gas in range(LIQUIDATION_GAS, LIQUIDATION_GAS + 300_000, 100_000):
         full = copy_market(chains, storage)
         assert full.send(chains.market.make_price_update(1, full.time, key=ORACLE, gas=gas)) == COMMITTED
-        (count,) = {full.get_storage(chain, chains.address, 2) for chain in FOUR_REMOTES}
+        (count,) = {full.get_storage(HOME, chains.address, find_slot(2, chain)) for chain in FOUR_REMOTES}
         assert 8 <= count < 16
 
 
-def test_messages_from_another_sender_or_market_are_not_accepted(loan: Chains) -> None:
-    market, payload = loan.market, encode_call("(address,uint256)", get_address(OTHER), 5)
-    for topic, source, receiver in (
-        (b"pledge", REMOTE, market.make_pledge(REMOTE, 5, key=OTHER)[-1]),
-        (b"release", HOME, market.make_release(REMOTE, 5, key=OTHER)[-1]),
-        (b"seize", HOME, market.make_liquidation(key=OTHER)[1]),
-    ):
-        arguments = receiver.rollup, loan.address, topic.ljust(32, b"\0"), payload
-        data = encode_call("send(uint256,address,bytes32,bytes)", *arguments)
-        assert loan.send([Call(source, MAILBOX_ADDRESS, data, key=OTHER), receiver]) == NO_MESSAGE
-    fake = replace(market, oracle=get_address(OTHER))
-    assert loan.send(fake.make_deployment(key=OTHER), gas=3_000_000) == COMMITTED
-    legs = fake.make_price_update(1, loan.time, key=OTHER)[:1] + market.make_liquidation(key=OTHER)[1:]
-    assert loan.send(legs) == NO_MESSAGE
-    assert loan.send([Call(HOME, b"", market.initcode, key=OTHER)], gas=3_000_000) == "Margin: deploy with CREATE2"
+def test_only_the_markets_own_instances_credit_pledges_and_order_payments(loan: Chains) -> None:
+    thief = get_address(OTHER)
+    credits = [encode_call("creditPledge(uint256,address,uint112)", chain, thief, 5) for chain in (HOME, REMOTE)]
+    for data in (*credits, encode_call("pay(address,uint256)", thief, 5)):
+        for chain, source in ((HOME, REMOTE), (REMOTE, HOME)):
+            remote = encode_call("call(uint256,address,bytes)", chain, loan.address, data)
+            assert loan.send([Call(chain, loan.address, data, key=OTHER)]) == WRONG_CALLER
+            assert loan.send([Call(source, CALLS_ADDRESS, remote, key=OTHER)]) == WRONG_CALLER
+    creation = Call(HOME, b"", loan.market.initcode, key=OTHER)
+    assert loan.send([creation], gas=3_000_000) == "MultiChain: deploy with CREATE2"
 
 
-def test_plain_transaction_cannot_release_or_liquidate_on_the_home_chain_alone(loan: Chains) -> None:
-    assert loan.send(loan.market.make_pledge(REMOTE, 1, key=BORROWER)) == COMMITTED
-    release = loan.market.make_release(REMOTE, 1, key=BORROWER)[0]
-    for call in (release, loan.market.make_price_update(1, loan.time, key=ORACLE)[0]):
-        transaction = loan.make(HOME, call.sender, to=call.to, data=call.data, gas=LIQUIDATION_GAS)
-        assert "UNTAKEN_MESSAGE" in loan.run(encode_plain(transaction)).results[0].reason
-    assert loan.get_position() == Position(1000, {REMOTE: 11, HOME: 5})
+def test_plain_transactions_pledge_and_release_across_chains(loan: Chains) -> None:
+    for call in loan.market.make_pledge(REMOTE, 3, key=BORROWER) + loan.market.make_release(REMOTE, 2, key=BORROWER):
+        assert loan.send([call]) == COMMITTED
+    assert loan.get_position().collateral == loan.get_gold(loan.address) == {REMOTE: 11, HOME: 5}
 
 
-def test_unlisted_chain_can_neither_pledge_nor_be_credited(chains: Chains) -> None:
-    market = replace(chains.market, collateral_tokens={HOME: chains.market.collateral_tokens[HOME]})
-    deployment = market.make_deployment(key=OTHER)[0]
-    assert chains.send([deployment, replace(deployment, rollup=REMOTE)], gas=3_000_000) == COMMITTED
-    for leg in chains.market.make_pledge(REMOTE, 1, key=BORROWER)[1:]:
-        assert chains.send([replace(leg, to=market.address)]) == "Margin: not a collateral chain"
+@pytest.mark.parametrize(
+    ("listed", "error"), [(HOME, "Margin: not a collateral chain"), (REMOTE, "MultiChain: no instance on that chain")]
+)
+def test_pledge_fails_on_an_unlisted_chain_and_without_a_home_instance(chains: Chains, listed: int, error: str) -> None:
+    token = chains.market.collateral_tokens[REMOTE]
+    market = replace(chains.market, collateral_tokens={listed: token})
+    chains.deploy(REMOTE, market.initcode, OTHER)
+    approval = Call(REMOTE, token, encode_call("approve(address,uint256)", market.address, 1), key=BORROWER)
+    pledge = replace(chains.market.make_pledge(REMOTE, 1, key=BORROWER)[1], to=market.address)
+    assert chains.send([approval, pledge]) == error
 
 
 def test_only_the_oracle_sets_prices_and_only_in_order(chains: Chains) -> None:

@@ -1,15 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
-import {MAILBOX} from "../IMailbox.sol";
 import {Token} from "../Token.sol";
+import {MultiChain} from "./MultiChain.sol";
 
 /// @notice Lends a token on one rollup, the home chain, against collateral on up to four rollups.
 /// The instance on the home chain records all positions and the price. The instance on each collateral chain holds that
-/// chain's tokens and follows the home chain's messages. One chain may have both roles.
-/// @dev As in BridgedToken, CREATE2 makes the address a hash of the code and the terms, so each instance can trust its
-/// own address on the listed chains. Tokens must return true from a transfer and move exactly the stated amount.
-contract Margin {
+/// chain's tokens and pays when the home chain calls it. One chain may have both roles.
+/// @dev Tokens must return true from a transfer and move exactly the stated amount.
+contract Margin is MultiChain {
     /// @dev Amounts and prices have 112 bits, so no product in a liquidation can overflow.
     struct Position {
         uint112 collateral; // The sum over all chains.
@@ -24,10 +23,9 @@ contract Margin {
     uint256 public constant MIN_LIQUIDATIONS = 8;
     uint256 public constant MAX_LOANS = 65535;
     uint256 public constant MAX_CHAINS = 4;
-    /// @dev Enough to liquidate one more account in the largest market, and then to send the messages.
+    /// @dev Enough to liquidate one more account in the largest market.
     uint256 private constant GAS_RESERVE = 500_000;
     uint256 private constant PRICE_SCALE = 1e18;
-    address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
 
     address public immutable lender;
     address public immutable oracle;
@@ -40,8 +38,8 @@ contract Margin {
     mapping(address => Position) public positions;
     /// @notice An account's collateral by chain id.
     mapping(address => mapping(uint256 => uint256)) public pledged;
-    /// @notice The collateral on this chain that the lender has seized and not yet collected.
-    uint256 public seized;
+    /// @notice The collateral that the lender has seized and not yet collected, by chain id.
+    mapping(uint256 => uint256) public seized;
     /// @notice Base units of debt per 10^18 base units of collateral.
     uint112 public price;
     uint64 public priceTime;
@@ -72,7 +70,6 @@ contract Margin {
         uint256[] memory chainIds,
         Token[] memory tokens
     ) {
-        require(msg.sender == CREATE2_DEPLOYER, "Margin: deploy with CREATE2");
         require(chainIds.length != 0 && chainIds.length <= MAX_CHAINS, "Margin: list 1 to 4 chains");
         require(tokens.length == chainIds.length, "Margin: list one token per chain");
         for (uint256 i = 0; i < chainIds.length; i++) {
@@ -91,50 +88,45 @@ contract Margin {
 
     // Functions for the collateral chains.
 
-    /// @notice Locks the caller's tokens as collateral of `account`. A later leg must call `creditPledge`.
+    /// @notice Locks the caller's tokens as collateral of `account`.
     function pledge(address account, uint112 amount) external {
         require(_getToken(block.chainid).transferFrom(msg.sender, address(this), amount), "Margin: transfer failed");
-        MAILBOX.send(homeChain, address(this), "pledge", abi.encode(account, amount));
+        _callInstance(homeChain, abi.encodeCall(this.creditPledge, (block.chainid, account, amount)));
     }
 
-    /// @notice Pays out the collateral that an earlier leg released.
-    function settleRelease() external {
-        (address account, uint256 amount) =
-            abi.decode(MAILBOX.take(homeChain, address(this), "release"), (address, uint256));
-        require(_getToken(block.chainid).transfer(account, amount), "Margin: transfer failed");
-    }
-
-    /// @notice Assigns to the lender what an earlier leg seized. It calls no token, so no token can make it revert.
-    function settleLiquidation() external {
-        seized += abi.decode(MAILBOX.take(homeChain, address(this), "seize"), (uint256));
-    }
-
-    /// @notice Pays the seized collateral to the lender. Anyone may call it.
-    function collect() external {
-        uint256 amount = seized;
-        seized = 0;
-        require(_getToken(block.chainid).transfer(lender, amount), "Margin: transfer failed");
+    /// @notice Pays out collateral that the home chain has released or seized.
+    function pay(address to, uint256 amount) external onlyInstance(homeChain) returns (bool) {
+        require(_getToken(block.chainid).transfer(to, amount), "Margin: transfer failed");
+        return true;
     }
 
     // Functions for the home chain.
 
-    /// @notice Records the pledge that an earlier leg made on the chain `chainId`.
-    function creditPledge(uint256 chainId) external onlyHome {
-        _getToken(chainId);
-        (address account, uint112 amount) =
-            abi.decode(MAILBOX.take(chainId, address(this), "pledge"), (address, uint112));
+    /// @notice Records a pledge on the chain `chainId`.
+    function creditPledge(uint256 chainId, address account, uint112 amount)
+        external
+        onlyInstance(chainId)
+        returns (bool)
+    {
         pledged[account][chainId] += amount;
         _update(account, positions[account].collateral + amount, positions[account].debt);
+        return true;
     }
 
-    /// @notice Releases the caller's collateral on the chain `chainId`. A later leg must call `settleRelease` there.
+    /// @notice Pays the seized collateral on the chain `chainId` to the lender. Anyone may call it.
+    function collect(uint256 chainId) external onlyHome {
+        uint256 amount = seized[chainId];
+        seized[chainId] = 0;
+        _callInstance(chainId, abi.encodeCall(this.pay, (lender, amount)));
+    }
+
+    /// @notice Returns the caller's collateral on the chain `chainId`.
     function release(uint256 chainId, uint112 amount) external onlyHome {
-        _getToken(chainId);
         require(amount <= pledged[msg.sender][chainId], "Margin: exceeds the pledge");
         pledged[msg.sender][chainId] -= amount;
         _update(msg.sender, positions[msg.sender].collateral - amount, positions[msg.sender].debt);
         _requireInitialCover(msg.sender);
-        MAILBOX.send(chainId, address(this), "release", abi.encode(msg.sender, amount));
+        _callInstance(chainId, abi.encodeCall(this.pay, (msg.sender, amount)));
     }
 
     /// @notice Pays the caller from the lender's balance. The lender's allowance limits the total.
@@ -164,19 +156,13 @@ contract Margin {
     }
 
     /// @notice Liquidates the accounts below the maintenance cover, worst first. After MIN_LIQUIDATIONS of them, it stops
-    /// when gas runs low. Anyone may call it. Later legs must call `settleLiquidation` on every collateral chain.
-    /// @dev Every chain gets a message even if its amount is zero. The legs of the bundle are signed in advance, and a
-    /// borrower could otherwise make one of them revert by repaying or by moving collateral first.
+    /// when gas runs low. Anyone may call it.
+    /// @dev It calls neither a token nor another chain, so nothing there can make it revert.
     function liquidate() public onlyHome {
         _requireFreshPrice();
-        uint256[] memory chainIds = collateralChains;
-        uint256[] memory amounts = new uint256[](chainIds.length);
         for (uint256 count = 0; needsLiquidation(); count++) {
             if (count >= MIN_LIQUIDATIONS && gasleft() < GAS_RESERVE) break;
-            _seize(loans[1], chainIds, amounts);
-        }
-        for (uint256 i = 0; i < chainIds.length; i++) {
-            MAILBOX.send(chainIds[i], address(this), "seize", abi.encode(amounts[i]));
+            _seize(loans[1]);
         }
     }
 
@@ -185,8 +171,8 @@ contract Margin {
         return loanCount != 0 && !_isCovered(loans[1], MAINTENANCE_COVER_PERCENT);
     }
 
-    /// @dev Cancels the debt, and adds the collateral that it takes on each chain to `amounts`.
-    function _seize(address account, uint256[] memory chainIds, uint256[] memory amounts) private {
+    /// @dev Cancels the debt, and adds the collateral that it takes on each chain to `seized`.
+    function _seize(address account) private {
         Position memory position = positions[account];
         // This is the only division of an amount, and it rounds up, in favour of the lender.
         uint256 divisor = uint256(price) * 100;
@@ -194,10 +180,11 @@ contract Margin {
         if (total > position.collateral) total = position.collateral;
         uint256 remaining = total;
         for (uint256 i = 0; remaining != 0; i++) {
-            uint256 available = pledged[account][chainIds[i]];
+            uint256 chainId = collateralChains[i];
+            uint256 available = pledged[account][chainId];
             uint256 amount = available < remaining ? available : remaining;
-            pledged[account][chainIds[i]] = available - amount;
-            amounts[i] += amount;
+            pledged[account][chainId] = available - amount;
+            seized[chainId] += amount;
             remaining -= amount;
         }
         _update(account, position.collateral - uint112(total), 0);
