@@ -70,6 +70,8 @@ nav:
           - guides/encrypted-bundles.md
           - guides/margin.md
           - guides/markets.md
+          - guides/order-book.md
+          - guides/channels.md
           - guides/accounts.md
           - guides/bridge.md
           - guides/solvency.md

@@ -1,1 +1,1 @@
-"""The library behind the examples `route` and `rebalance`: a router, a solver and a rebalancing agent."""
+"""The library behind the examples `route`, `rebalance` and `orderbook`: a router, a solver, an agent and a matcher."""

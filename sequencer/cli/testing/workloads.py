@@ -31,6 +31,8 @@ def example(
         Literal[
             "arbitrage",
             "margin",
+            "orderbook",
+            "channel",
             "swap",
             "guard",
             "message",
@@ -54,6 +56,8 @@ def example(
     \b
     arbitrage      Swaps on two EVM chains, sent separately and as a bundle
     margin         A loan against collateral on two EVM chains, liquidated on both at once
+    orderbook      Limit orders that trade a token on one EVM chain for a token on another
+    channel        A payment channel with a dispute, funded on one EVM chain and paid out on another
     swap           An atomic swap across two rollups, then one that aborts
     guard          A payment with a condition that spans two rollups
     message        An asynchronous transfer to another rollup

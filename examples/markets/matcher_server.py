@@ -1,0 +1,60 @@
+"""Serve a `Matcher` over JSON-RPC."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import trio
+
+from examples.markets.exchange import SignedOrder
+from examples.markets.matcher import Matcher
+from sequencer.api.encoding import StrictStruct
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.ethereum import Hash
+from sequencer.api.methods import Method, NoParams
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.json_server import JsonRpcServer
+from sequencer.node.http.jsonrpc import Params
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.sdk.errors import ClientError
+
+
+class SubmitResponse(StrictStruct, frozen=True):
+    """The order's EIP-712 digest."""
+
+    id: Hash
+
+
+class OrdersResponse(StrictStruct, frozen=True):
+    """The open orders, best first, with the signatures that let anyone match them."""
+
+    asks: list[SignedOrder]
+    bids: list[SignedOrder]
+
+
+SUBMIT_ORDER = Method("book_submitOrder", SignedOrder, SubmitResponse)
+GET_ORDERS = Method("book_getOrders", NoParams, OrdersResponse)
+
+
+@dataclass(frozen=True, slots=True)
+class MatcherServer:
+    """Takes orders from makers, who call it with `Endpoint(url).request`. `Matcher.run` settles them."""
+
+    matcher: Matcher
+
+    async def start(self, nursery: trio.Nursery, config: RpcConfig | None = None) -> str:
+        """Serve until `nursery` is cancelled, by default on a free loopback port. Return the URL."""
+        return await JsonRpcServer(config or RpcConfig(), {"/": self._invoke}).start(nursery)
+
+    async def _invoke(self, method: str, parameters: Params) -> object:
+        try:
+            if method == SUBMIT_ORDER.name:
+                return SubmitResponse(await self.matcher.submit(SUBMIT_ORDER.read_params(parameters)))
+            if method == GET_ORDERS.name:
+                book = self.matcher.book
+                return OrdersResponse([each.signed for each in book.asks], [each.signed for each in book.bids])
+        except (DecodeError, LocalError) as error:
+            raise RpcError(ErrorCode.INVALID_PARAMS, str(error)) from None
+        except ClientError as error:  # Its text may contain the URL of a private node.
+            raise RpcError(ErrorCode.UNAVAILABLE, "the matcher's node failed; try again") from error
+        raise RpcError(ErrorCode.METHOD_NOT_FOUND, f"method: must be {SUBMIT_ORDER.name} or {GET_ORDERS.name}")

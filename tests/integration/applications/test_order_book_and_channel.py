@@ -1,0 +1,48 @@
+"""`sequencer example orderbook` and `channel`, and their guides, on the default devnet."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import trio
+
+from examples import channel, orderbook
+from examples.markets.exchange import Exchange
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk.evm import EvmClient
+from tests.support.devnet import DevnetProcess
+from tests.support.repository import load_snippets
+
+pytestmark = pytest.mark.slow
+
+
+def test_matcher_without_tokens_settles_each_match_in_one_transaction(devnet: DevnetProcess) -> None:
+    result = devnet.run_json("example", "orderbook")
+    assert (result["passed"], result["matches"]) == (True, 2)
+
+
+def test_channel_pays_out_its_latest_state_on_two_chains_after_a_stale_close(devnet: DevnetProcess) -> None:
+    result = devnet.run_json("example", "channel")
+    assert (result["passed"], result["payouts"]) == (True, {"evm-a": "2000", "evm-b": "4000"})
+
+
+async def test_matcher_of_the_guide_settles_orders_as_they_arrive(devnet: DevnetProcess) -> None:
+    guide, exchange, keys = load_snippets("order-book.md"), Exchange(), orderbook.KEYS
+    async with EvmClient(devnet.ready["rpc"]) as evm, trio.open_nursery() as nursery:
+        gold = await orderbook.deploy_asset(evm, exchange, 901, "Gold", {"Alice": 1})
+        dollar = await orderbook.deploy_asset(evm, exchange, 902, "Dollar", {"Bob": 1})
+        url = await guide["start_matcher"](nursery, evm, exchange, gold, dollar, keys["The matcher"])
+        await guide["place_order"](url, evm, exchange, gold, 10, dollar, 7, 2**40, keys["Alice"])
+        await guide["place_order"](url, evm, exchange, dollar, 7, gold, 10, 2**40, keys["Bob"])
+        with trio.fail_after(60):
+            while await evm.read(*dollar, "balanceOf(address)(uint256)", get_address(keys["Alice"])) != 7:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+        nursery.cancel_scope.cancel()
+
+
+async def test_channel_of_the_guide_closes_without_a_dispute(devnet: DevnetProcess, tmp_path: Path) -> None:
+    async with EvmClient(devnet.ready["rpc"]) as evm:
+        terms = await channel.deploy_channel(evm, 901, 902)
+        await load_snippets("channels.md")["pay_and_close"](evm, terms, channel.ALICE_KEY, channel.BOB_KEY, tmp_path)
+        assert await evm.read(902, terms.token, "balanceOf(address)(uint256)", channel.BOB) == 1_025
