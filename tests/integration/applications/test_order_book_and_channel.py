@@ -35,9 +35,11 @@ async def test_matcher_of_the_guide_settles_orders_as_they_arrive(devnet: Devnet
         url = await guide["start_matcher"](nursery, evm, exchange, gold, dollar, keys["The matcher"])
         await guide["place_order"](url, evm, exchange, gold, 10, dollar, 7, 2**40, keys["Alice"])
         await guide["place_order"](url, evm, exchange, dollar, 7, gold, 10, 2**40, keys["Bob"])
+        received = 0
         with trio.fail_after(60):
-            while await evm.read(*dollar, "balanceOf(address)(uint256)", get_address(keys["Alice"])) != 7:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            while not received:
+                received = await evm.read(*dollar, "balanceOf(address)(uint256)", get_address(keys["Alice"]))
+        assert received == 7
         nursery.cancel_scope.cancel()
 
 
