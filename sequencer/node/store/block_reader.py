@@ -38,7 +38,8 @@ from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import EvmBlock
+from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
+from sequencer.protocol.ethereum.cross_chain import FIRST_WRITE_GAS
 from sequencer.protocol.items.item import is_inbox_item
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
@@ -245,7 +246,7 @@ class BlockReader:
                 if not sealed or not 0 <= (index := number - sealed[0].header.number) < len(sealed):
                     return blocks, number
                 blocks.append(sealed[index])
-                gas += sealed[index].header.gas_used
+                gas += sum(map(_measure_gas, sealed[index].transactions))
         return blocks, end
 
     def _list_evm_blocks(self, rollup: RollupId, numbers: range, needs_logs: bool) -> tuple[list[tuple[Any, ...]], int]:
@@ -368,3 +369,9 @@ class BlockReader:
         """Close segment files that the writer has removed."""
         with self._lock:
             self._segments.close_except(set(list_segments(self._directory)))
+
+
+def _measure_gas(included: IncludedTransaction) -> int:
+    """Return the gas that bounds a transaction's size. Another chain has paid for the logs of a system transaction."""
+    log_gas = (375 * (1 + len(topics)) + 8 * len(data) for _, topics, data in included.logs)
+    return included.gas_used or FIRST_WRITE_GAS + sum(log_gas)

@@ -19,6 +19,7 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
+from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
@@ -39,7 +40,7 @@ from sequencer.sdk.evm import SignedItem
 from sequencer.testing.chaos.anvil_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.invariants import Decision, Marker
-from sequencer.testing.load.payments import EVM_GAS, NO_EXPIRY, SENDERS, sign_payments
+from sequencer.testing.load.payments import NO_EXPIRY, SENDERS, sign_creations, sign_payments
 from sequencer.testing.rpc import CallError, call
 from sequencer.vm.discovery import find_standard_operations
 
@@ -212,7 +213,10 @@ class Workload:
         return submission
 
     def _sign_evm(self, group: str, turn: int, encrypt: bool) -> Submission:
-        """Pay 1 wei to a new address on each rollup. The marker is the account that the payment creates."""
+        """Pay 1 wei to a new address on each rollup. The marker is the account that the payment creates.
+
+        In a call group, half of the bundles create that account by calls from the first rollup instead.
+        """
         rollups, must_abort = self.groups[group], turn == ABORT_PERIOD - 1
         key, recipient = self._evm_keys.popleft(), secrets.token_bytes(ADDRESS_BYTES)
         header = None
@@ -220,7 +224,12 @@ class Workload:
             payer, channel, sequence = self._channels.popleft()
             window = (self._height, self._height + VALID_HEIGHTS)
             header = BundleHeader(self.genesis.chain_id, payer.address, channel, sequence, *window)
-        signed = sign_payments(self.genesis, self._nonces, key, rollups, recipient, 1, must_abort, header)
+        if all(map(rollups[0].can_call, rollups[1:])) and recipient[0] % 2:
+            salt = recipient.rjust(32)
+            recipient = compute_create2_address(salt, b"")
+            signed = sign_creations(self.genesis, self._nonces, key, rollups, salt, must_abort, header)
+        else:
+            signed = sign_payments(self.genesis, self._nonces, key, rollups, recipient, 1, must_abort, header)
         names = tuple(rollup.name for rollup in rollups)
         marker = Marker(to_hex(signed.id), make_account_key(recipient), names, must_abort)
 
@@ -232,7 +241,7 @@ class Workload:
 
         submission = Submission(group, marker, signed.item_bytes, release)
         if header is not None:
-            self._encrypt(submission, header, payer, EVM_GAS * len(signed.transactions))
+            self._encrypt(submission, header, payer, sum(leg.gas for leg in signed.transactions))
         return submission
 
     def _sign_client(self, group: str, turn: int) -> Submission:
