@@ -7,12 +7,12 @@ from pathlib import Path
 import httpx
 import pytest
 import trio
-from tests.support.core.contracts import SALT, SUPPLY, make_bridged_token
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call
 from tests.integration.eth.conftest import ROLLUPS, EthNode, start_node
+from tests.support.core.contracts import SALT, SUPPLY, make_bridged_token
 from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, sign
 from tests.support.node_cluster import NodeCluster
 
