@@ -435,7 +435,7 @@ class SimulatedLeg(LegOutcome):
     """The leg's gas limit or, if it has none, a limit that gives the same outcome."""
     output: Hex
     logs: list[LogFields]
-    remoteLogs: NotRequired[list[RemoteLogs]]
+    remoteLogs: list[RemoteLogs]
     """One entry for each other chain that the leg changes through cross-chain calls."""
 
 

@@ -51,8 +51,10 @@ class _Run:
 class EvmHistory:
     """The state after each of one rollup's latest blocks."""
 
-    def __init__(self, state: StateTree, height: Height) -> None:
+    def __init__(self, state: StateTree, height: Height, is_restored: bool = False) -> None:
+        """Start from the state after a height. If it `is_restored`, an earlier height may have produced it."""
         self._newest = read_head(state).number
+        self._restored = self._newest if is_restored else None
         self._runs = deque([_Run(self._newest, state, BlockInputs(), 0, array("Q", [height]))])
         self._latest = deque([state], MIN_BLOCKS)
         """The states that most queries ask for, whether or not their blocks are empty."""
@@ -94,8 +96,8 @@ class EvmHistory:
         return self._runs[bisect_right(self._runs, number, key=lambda run: run.number) - 1]
 
     def get_height(self, number: int) -> Height | None:
-        """Return the height that produced a block's state, or None if the block is not retained."""
-        if number not in self.numbers:
+        """Return the height that produced a block's state, or None if that is unknown or the block is not retained."""
+        if number not in self.numbers or number == self._restored:
             return None
         run = self._find_run(number)
         return run.heights[number - run.number]

@@ -71,7 +71,9 @@ class ExecutedState:
             self._window.append(height)
         self._explanations = ExplanationTable()
         self._admission_runner: EvmRunner | None = None
-        self.evm_histories = {rollup: EvmHistory(version.states[rollup], self.height) for rollup in config.evm_rollups}
+        self.evm_histories = {
+            rollup: EvmHistory(version.states[rollup], self.height, self.height > 0) for rollup in config.evm_rollups
+        }
         """The recent states of each embedded EVM rollup."""
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:

@@ -130,7 +130,10 @@ def test_viem_ethers_web3py_and_cast_read_a_system_transaction(project: Project,
 
     initcode = "0x" + "00" * 32 + "5f5fa0"  # A salt, and a constructor that emits a log.
     call = "0x" + CALLS_ADDRESS.hex(), "call(uint256,address,bytes)", "902", "0x" + CREATE2_DEPLOYER.hex(), initcode
-    source = json.loads(project.run("cast", "send", *call, "--rpc-url", url, "--private-key", get_key(7), "--json"))
+    sent = json.loads(project.run("cast", "send", *call, "--rpc-url", url, "--private-key", get_key(7), "--json"))
+    source = json.loads(
+        project.run("cast", "rpc", "eth_getTransactionReceipt", sent["transactionHash"], "--rpc-url", url)
+    )
     digest, remote_url = source["remoteTransactions"][0]["hash"], url.replace("evm-a", "evm-b")
     link = {"chainId": hex(901), "hash": source["transactionHash"]}
     alias = "0x" + compute_alias(901, get_address(derive_key(7))).hex()

@@ -11,7 +11,7 @@ from sequencer.execution.engine import evm_history
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.ethereum.block_inputs import BlockInputs
+from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -128,7 +128,7 @@ def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -
 
     inputs = chain.engine.capture_states().evm_inputs[ROLLUP]
     assert inputs is not None
-    assert inputs.linkage == (chain.engine.height, chain.engine.time_ms, {CHAIN_A, CHAIN_B})
+    assert inputs.linkage == Linkage(chain.engine.height, chain.engine.time_ms, frozenset(ROLLUPS))
     assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs
 
 
@@ -142,6 +142,12 @@ def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_
     assert [history.get_inputs(number) for number in (11, 12, 20, 21)] == [None, large, large, None]
     assert [history.get_height(number) for number in (10, 11, 20, 21)] == [None, 22, 40, None]
     assert [history.get_at(height) for height in (21, 22, 99)] == [None, state, state]
+
+
+def test_restored_history_does_not_take_the_height_of_its_snapshot_for_that_of_its_block() -> None:
+    state = EvmHarness().engine.get_state(ROLLUP)
+    history = EvmHistory(state, 7, is_restored=True)
+    assert (history.get_height(0), history.get_at(6), history.get_at(7)) == (None, None, state)
 
 
 def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced(

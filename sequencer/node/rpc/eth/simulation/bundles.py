@@ -54,6 +54,7 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
     legs = []
     for index, (transaction, receipt) in enumerate(zip(bundle.transactions, result.receipts, strict=True)):
         execution = result.executions[index] if index < len(result.executions) else None
+        remote_logs = execution.remote_logs if execution else ()
         leg: api.SimulatedLeg = {
             "chainId": hex(transaction.chain_id or 0),
             "hash": transaction.hash,
@@ -61,12 +62,8 @@ async def simulate_bundle(slots: ExecutionSlots, chain: Chain, params: api.Bundl
             "gasEstimate": hex(estimates.get(index, transaction.gas)),
             "output": execution.output if execution else b"",
             "logs": [format_log(log) for log in execution.logs] if execution else [],
+            "remoteLogs": [{"chainId": hex(key), "logs": list(map(format_log, logs))} for key, logs in remote_logs],
         }
-        if execution and execution.remote_logs:
-            leg["remoteLogs"] = [
-                {"chainId": hex(chain_id), "logs": list(map(format_log, logs))}
-                for chain_id, logs in execution.remote_logs
-            ]
         if not transaction.hash:
             del leg["hash"]
         legs.append(leg)
