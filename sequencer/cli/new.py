@@ -14,7 +14,7 @@ from sequencer.cli.output import print_json, print_line, print_result
 
 TEMPLATE = Path(__file__).with_name("template")
 SOURCES = Path(__file__).parents[1] / "api/contracts/src"
-CONTRACTS = ("BridgedToken.sol", "IMailbox.sol", "Token.sol")
+CONTRACTS = ("BridgedToken.sol", "ICalls.sol", "IMailbox.sol", "Token.sol")
 RENAMED = {"gitignore": ".gitignore", "README.txt": "README.md"}
 """Under their real names, these files would apply to this repository and its documentation."""
 
@@ -24,8 +24,8 @@ def new(
 ) -> None:
     """Create a cross-chain project for forge and viem.
 
-    It has a bridged token, a library for testing bundles in Solidity, a test, and a script that deploys to a devnet's
-    two EVM chains and sends bundles.
+    It has a bridged token, a library for testing cross-chain calls and bundles in Solidity, a test, and a script that
+    deploys to a devnet's two EVM chains and sends both.
     """
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
         raise CommandError(f"DIR: {directory} is not an empty directory; choose a new one")
@@ -44,9 +44,9 @@ def new(
     print_line("\nThen run", "bold cyan")
     steps = {
         f"cd {shlex.quote(str(directory))}": "Enter the project",
-        "forge test": "Run bundles on forks of both chains",
+        "forge test": "Run cross-chain calls and bundles on forks of both chains",
         "npm install": "Install viem",
-        "npm run deploy": "Deploy to both chains, and send a bundle that commits and one that aborts",
+        "npm run deploy": "Deploy to both chains, send a cross-chain call, and send a bundle that aborts",
         "sequencer bundle trace ID": "Show why it aborted; the script prints this command with the id",
     }
     print_result(steps, indent="  ")

@@ -28,7 +28,8 @@ def test_tests_pass_and_the_script_leads_to_the_trace_of_an_abort(tmp_path: Path
     project = tmp_path / "project"
     assert main(["new", str(project)]) == 0
     (project / "node_modules").symlink_to(NODE_MODULES)
-    shutil.copy(Path(__file__).with_name("MailboxRules.t.sol"), project / "test")
+    for name in ("CallRules.t.sol", "MailboxRules.t.sol"):
+        shutil.copy(Path(__file__).with_name(name), project / "test")
     environment = os.environ | {"PATH": TOOL_PATH, "HOME": str(tmp_path), "FOUNDRY_SOLC": str(SOLC)}
     environment |= {"SEQUENCER_RPC": devnet.ready["rpc"], "PRIVATE_KEY": "0x" + derive_key(3).hex()}
 
@@ -39,7 +40,7 @@ def test_tests_pass_and_the_script_leads_to_the_trace_of_an_abort(tmp_path: Path
         assert result.returncode == 0, result.stdout + result.stderr
         return result.stdout
 
-    assert "8 tests passed, 0 failed" in run("forge", "test")
+    assert "18 tests passed, 0 failed" in run("forge", "test")
     output = run("node", "script/deploy.mjs")
     assert "still 930 and 70" in output
     _, *arguments = output.splitlines()[-1].split()

@@ -1,7 +1,8 @@
-// Deploys BridgedToken to both chains, and sends a bundle that commits and one that aborts. Run `forge build` first.
+// Deploys BridgedToken to both chains, sends a cross-chain call, and sends a bundle that aborts. Run `forge build` first.
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { concat, createPublicClient, encodeDeployData, encodeFunctionData, getCreate2Address, http, toHex } from "viem";
+import { writeContract } from "viem/actions";
 import { mnemonicToAccount, privateKeyToAccount } from "viem/accounts";
 import { sendBundle } from "./bundle.mjs";
 
@@ -31,13 +32,19 @@ const token = getCreate2Address({ from: CREATE2_DEPLOYER, salt, bytecode: initco
 await send([a, b].map((client) => ({ client, account, to: CREATE2_DEPLOYER, data: concat([salt, initcode]) })), "committed");
 console.log(`Deployed ${token} on chains ${chainA} and ${chainB}.`);
 
-const call = (client, functionName, ...args) => ({ client, account, to: token, data: encodeFunctionData({ abi, functionName, args }) });
-const bridge = [call(a, "bridge", chainB, account.address, 70n), call(b, "claim", chainA, account.address)];
-console.log(`Bundle ${await send(bridge, "committed")} bridged 70 tokens.`);
+// A cross-chain call is an ordinary transaction. Its receipt exists only once both chains have changed.
+const transfer = { address: token, abi, functionName: "transferCrossChain", args: [chainB, account.address, 70n] };
+const hash = await writeContract(a, { ...transfer, account });
+const { status } = await a.waitForTransactionReceipt({ hash, pollingInterval: 100 });
+if (status !== "success") throw new Error(`transaction ${hash} reverted`);
+console.log(`Transaction ${hash} moved 70 tokens to chain ${chainB}.`);
 
 // With gas limits, sendBundle skips the simulation that would refuse this bundle.
-const overdraft = [...bridge, call(b, "transfer", token, 5000n)].map((leg) => ({ ...leg, gas: 200_000n }));
+const overdraft = [
+  { client: a, data: encodeFunctionData(transfer) },
+  { client: b, data: encodeFunctionData({ abi, functionName: "transfer", args: [token, 5000n] }) },
+].map((leg) => ({ ...leg, account, to: token, gas: 200_000n }));
 const aborted = await send(overdraft, "aborted");
 const readBalance = (client) => client.readContract({ address: token, abi, functionName: "balanceOf", args: [account.address] });
-console.log(`A second bundle aborted in its last leg, so the balances are still ${await readBalance(a)} and ${await readBalance(b)}.`);
+console.log(`A bundle with the same call aborted in its last leg, so the balances are still ${await readBalance(a)} and ${await readBalance(b)}.`);
 console.log(`To see why, run:\n\n  sequencer bundle trace ${aborted} --rpc ${SEQUENCER_RPC}`);

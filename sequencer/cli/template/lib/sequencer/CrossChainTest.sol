@@ -1,24 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity ^0.8.24;
 
+import {CHEATS} from "./Cheatcodes.sol";
 import {TestMailbox} from "./TestMailbox.sol";
+import {TestSwitch} from "./TestSwitch.sol";
 
-/// @dev The cheatcodes that this library needs. They are declared here so that it does not depend on forge-std.
-interface Cheatcodes {
-    function activeFork() external view returns (uint256);
-    function createSelectFork(string calldata url) external returns (uint256);
-    function envOr(string calldata name, string calldata defaultValue) external view returns (string memory);
-    function etch(address target, bytes calldata code) external;
-    function getChainId() external view returns (uint256);
-    function makePersistent(address account) external;
-    function prank(address sender, address origin) external;
-    function revertToState(uint256 snapshot) external returns (bool);
-    function selectFork(uint256 fork) external;
-    function snapshotState() external returns (uint256);
-}
-
-/// @notice A base for tests that run bundles on forks of a node's EVM chains. Nothing is sent to the node.
+/// @notice A base for tests that run cross-chain calls and bundles on forks of a node's EVM chains. Nothing is sent to
+/// the node.
 /// @dev Unlike on a node, legs use no nonces, pay for no gas, and may see the transient storage of earlier legs.
+/// TestSwitch.sol lists the differences of cross-chain calls.
 abstract contract CrossChainTest {
     struct Leg {
         uint256 chainId;
@@ -38,7 +28,7 @@ abstract contract CrossChainTest {
         bytes[] outputs;
     }
 
-    Cheatcodes private constant CHEATS = Cheatcodes(address(uint160(uint256(keccak256("hevm cheat code")))));
+    TestSwitch private constant TEST_SWITCH = TestSwitch(address(0xb0d4));
     TestMailbox private constant TEST_MAILBOX = TestMailbox(address(0xb0d2));
     address private constant DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
     uint256 private constant MAX_LEGS = 16;
@@ -57,10 +47,19 @@ abstract contract CrossChainTest {
         chainIds.push(chainId);
         CHEATS.etch(address(TEST_MAILBOX), type(TestMailbox).runtimeCode);
         CHEATS.makePersistent(address(TEST_MAILBOX));
+        CHEATS.etch(address(TEST_SWITCH), type(TestSwitch).runtimeCode);
+        CHEATS.allowCheatcodes(address(TEST_SWITCH));
+        CHEATS.makePersistent(address(TEST_SWITCH));
+        TEST_SWITCH.connect(chainId, fork);
     }
 
     /// @notice Makes the test's own calls go to this chain.
     function selectChain(uint256 chainId) internal {
+        TEST_SWITCH.requireCompleteCalls(chainIds);
+        _select(chainId);
+    }
+
+    function _select(uint256 chainId) private {
         require(forksPlusOne[chainId] != 0, "CrossChainTest: unknown chain; call addChain");
         CHEATS.selectFork(forksPlusOne[chainId] - 1);
     }
@@ -69,7 +68,7 @@ abstract contract CrossChainTest {
     function deployOnAllChains(bytes32 salt, bytes memory initcode) internal returns (address created) {
         uint256 selected = CHEATS.activeFork();
         for (uint256 i = 0; i < chainIds.length; i++) {
-            selectChain(chainIds[i]);
+            _select(chainIds[i]);
             (bool success, bytes memory output) = DEPLOYER.call(bytes.concat(salt, initcode));
             require(success, "CrossChainTest: the constructor reverted, or the salt is in use");
             created = address(bytes20(output));
@@ -96,21 +95,22 @@ abstract contract CrossChainTest {
         // A snapshot covers only the selected fork.
         uint256[] memory snapshots = new uint256[](chainIds.length);
         for (uint256 i = 0; i < snapshots.length; i++) {
-            selectChain(chainIds[i]);
+            _select(chainIds[i]);
             snapshots[i] = CHEATS.snapshotState();
         }
         outcome = _runLegs(legs);
         for (uint256 i = 0; !outcome.isCommitted && i < snapshots.length; i++) {
-            selectChain(chainIds[i]);
+            _select(chainIds[i]);
             require(CHEATS.revertToState(snapshots[i]), "CrossChainTest: a snapshot was deleted");
         }
         CHEATS.selectFork(selected);
+        TEST_SWITCH.requireCompleteCalls(chainIds);
     }
 
     function _runLegs(Leg[] memory legs) private returns (Outcome memory outcome) {
         outcome.outputs = new bytes[](legs.length);
         for (uint256 i = 0; i < legs.length && bytes(outcome.reason).length == 0; i++) {
-            selectChain(legs[i].chainId);
+            _select(legs[i].chainId);
             TEST_MAILBOX.startLeg(i);
             CHEATS.prank(legs[i].from, legs[i].from);
             bool success;
