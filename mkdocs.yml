@@ -63,6 +63,7 @@ nav:
       - installation.md
   - Guides:
       - Applications:
+          - guides/cross-chain-calls.md
           - guides/bundles.md
           - guides/evm.md
           - guides/migration.md

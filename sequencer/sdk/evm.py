@@ -221,6 +221,11 @@ class _BundleReport(Struct, rename="camel"):
     payer: Hex32 = b""
 
 
+class _TransactionLink(Struct, rename="camel"):
+    chain_id: Quantity
+    hash: Hex32
+
+
 class EvmClient(AsyncResource):
     """A client for all EVM rollups of a network. Use it with `async with`."""
 
@@ -617,6 +622,24 @@ class EvmClient(AsyncResource):
         item = (await self.transact(Call(rollup, b"", initcode, key=key))).item
         assert item is not None
         return item.transactions[0].created_address or b""
+
+    async def get_receipts(self, rollup: str | int, transaction_hash: bytes) -> dict[int, dict[str, Any]]:
+        """Return a transaction's receipts as JSON by chain id, starting with its own. They are the node's report.
+
+        Every other chain that its cross-chain calls have changed has a system transaction, whose receipt holds the logs
+        of that chain. Raises `LocalError` if the node has no receipt.
+        """
+
+        async def fetch(chain_id: int, wanted: bytes) -> dict[str, Any]:
+            if (receipt := await self.request(chain_id, "eth_getTransactionReceipt", wanted)) is None:
+                raise LocalError(f"{to_hex(wanted)} has no receipt on chain {chain_id}; wait for its outcome first")
+            return from_json(receipt, dict[str, Any])
+
+        source = self.get_rollup(rollup).chain_id
+        receipts = {source: await fetch(source, transaction_hash)}
+        for link in from_json(receipts[source].get("remoteTransactions", []), list[_TransactionLink]):
+            receipts[link.chain_id] = await fetch(link.chain_id, link.hash)
+        return receipts
 
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""

@@ -162,6 +162,7 @@ def suggest_commands(ready: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if embedded.get("evm-a") == embedded.get("evm-b") == EVM_VM:
         yield f"{program} new my-app", "Create a forge and viem project for both chains"
     if list(embedded.values()).count(EVM_VM) >= 2:
+        yield f"{program} example flashswap", "Borrow on one EVM chain and sell on another, in one transaction"
         yield f"{program} example arbitrage", "Trade on two EVM chains, separately and as a bundle"
     if embedded.get("alpha") in VMS_WITH_BALANCES and embedded.get("beta") in VMS_WITH_BALANCES:
         yield f"{program} example swap", "Swap assets atomically across two rollups"

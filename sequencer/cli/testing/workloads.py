@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 def example(
     name: Annotated[
         Literal[
+            "flashswap",
             "arbitrage",
             "margin",
             "orderbook",
@@ -54,6 +55,7 @@ def example(
     """Run an example against a devnet.
 
     \b
+    flashswap      One transaction borrows on one EVM chain, sells on another and repays
     arbitrage      Swaps on two EVM chains, sent separately and as a bundle
     margin         A loan against collateral on two EVM chains, liquidated on both at once
     orderbook      Limit orders that trade a token on one EVM chain for a token on another

@@ -11,7 +11,7 @@ import pytest
 
 from scripts.build_contracts import SETTINGS
 from sequencer.api.contracts import GATEWAY_ADDRESS, TOKEN_BRIDGE_ADDRESS, load_contract
-from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -34,8 +34,19 @@ CONTRACTS = {
     BORROWER: bytes.fromhex("3660a45f37" "5f5f365f5f6084355af1" "3d5f5f3e3d5ffd"),
 }  # fmt: skip
 COMPILE = """
-const load = (path) => ({ contents: fs.readFileSync(require.resolve(path), "utf8") });
+const load = (path) => ({ contents: fs.readFileSync(fs.existsSync(path) ? path : require.resolve(path), "utf8") });
 process.stdout.write(require("solc").compile(fs.readFileSync(0, "utf8"), { import: load }));
+"""
+README_TRADER = """
+import {CALLS} from "sequencer/api/contracts/src/ICalls.sol";
+import {Pool, Token} from "sequencer/api/contracts/src/examples/Pool.sol";
+
+contract Trader {
+    function sell(address pool, Token gold, uint256 amount, address recipient, uint256 minimum) external {
+        CALLS.call(902, address(gold), abi.encodeCall(Token.approve, (pool, amount)));
+        SNIPPET
+    }
+}
 """
 
 
@@ -55,6 +66,15 @@ def create_on_both(chains: Chains, initcode: bytes) -> bytes:
     return chains.create2(CHAIN_B, initcode)
 
 
+def compile_contract(name: str, source: str) -> bytes:
+    """Return a contract's initcode. The source may import files of this repository and of npm packages."""
+    settings = SETTINGS | {"outputSelection": {"Main.sol": {name: ["evm.bytecode.object"]}}}
+    request = json.dumps({"language": "Solidity", "sources": {"Main.sol": {"content": source}}, "settings": settings})
+    output = json.loads(subprocess.check_output(["node", "-e", COMPILE], input=request, cwd=ROOT, text=True))
+    assert "contracts" in output, output
+    return bytes.fromhex(output["contracts"]["Main.sol"][name]["evm"]["bytecode"]["object"])
+
+
 @pytest.fixture
 def chains() -> Chains:
     return Chains(make_evm_genesis(CONTRACTS))
@@ -63,18 +83,7 @@ def chains() -> Chains:
 @pytest.fixture(scope="module")
 def bridgeable_initcode() -> bytes:
     """Compile OpenZeppelin's unchanged sources from npm."""
-    source = Path(__file__).with_name("OpenZeppelin.sol")
-    selection = {source.name: {"BridgeableToken": ["evm.bytecode.object"]}}
-    request = {
-        "language": "Solidity",
-        "sources": {source.name: {"content": source.read_text()}},
-        "settings": SETTINGS | {"outputSelection": selection},
-    }
-    output = json.loads(
-        subprocess.check_output(["node", "-e", COMPILE], input=json.dumps(request), cwd=ROOT, text=True)
-    )
-    assert "contracts" in output, output
-    code = bytes.fromhex(output["contracts"][source.name]["BridgeableToken"]["evm"]["bytecode"]["object"])
+    code = compile_contract("BridgeableToken", Path(__file__).with_name("OpenZeppelin.sol").read_text())
     return code + encode_call("(address,uint256,address,address)", ALICE, SUPPLY, GATEWAY_ADDRESS, TOKEN_BRIDGE_ADDRESS)
 
 
@@ -133,6 +142,20 @@ def test_flash_swap_needs_no_capital_and_changes_neither_chain_unless_it_repays(
         assert list_balances(pool) == [9_000, 11_000, 10_000 + 1_115, 20_000 - 1_813]
         assert list_balances(BOB) == [0, 0, profit, 0]
         assert sum(chains.get_supplies(gold)) == sum(chains.get_supplies(dollar)) == SUPPLY
+
+
+@needs_node
+def test_call_in_the_readme_swaps_on_the_other_chain_or_is_undone(chains: Chains) -> None:
+    snippet = (ROOT / "README.md").read_text().partition("```solidity")[2].partition("```")[0]
+    trader = chains.create2(CHAIN_A, compile_contract("Trader", README_TRADER.replace("SNIPPET", snippet)))
+    gold, dollar = (chains.create2(CHAIN_B, make_bridged_token(ids)) for ids in ([902], [902, 901]))
+    pool = chains.create2(CHAIN_B, load_contract("Pool").bytecode + encode_call("(address,address)", gold, dollar))
+    for token, owner in ((gold, pool), (dollar, pool), (gold, compute_alias(CHAIN_A, trader))):
+        assert chains.send(chains.call(CHAIN_B, token, "transfer(address,uint256)", owner, 10_000)) == COMMITTED
+    for minimum, paid in ((907, 0), (906, 906)):
+        sale = ("sell(address,address,uint256,address,uint256)", pool, gold, 1_000, BOB, minimum)
+        chains.send(chains.call(CHAIN_A, trader, *sale), is_plain=True)
+        assert chains.get_token_balance(CHAIN_B, dollar, BOB) == paid
 
 
 def test_pool_gives_no_price_while_a_flash_swap_is_unpaid(chains: Chains) -> None:
