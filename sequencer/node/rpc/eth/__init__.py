@@ -9,7 +9,9 @@ receipts     explains a receipt, and waits for one
 txpool       shows the mempool
 logs         searches for logs
 filters      polled filters, and the cursors that subscriptions share with them
-simulation/  runs transactions and bundles without submitting them
+calls        runs unsigned transactions and estimates their gas
+overrides    changes the state and the block that a call sees
+simulation/  runs bundles and hypothetical blocks, and completes transactions
 tracing/     traces calls and replays blocks
 development/ the methods that only a development network serves
 scheduling   runs the EVM in slices, within a client's CPU budget

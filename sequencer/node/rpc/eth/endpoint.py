@@ -17,7 +17,7 @@ from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.dispatch import CallContext, Handler
-from sequencer.node.rpc.eth import fees, logs, queries, receipts, submission, txpool
+from sequencer.node.rpc.eth import calls, fees, logs, queries, receipts, submission, txpool
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.development.controls import CLIENT_VERSION, Controls
@@ -25,7 +25,7 @@ from sequencer.node.rpc.eth.development.methods import list_development_methods
 from sequencer.node.rpc.eth.development.wallet import Wallet
 from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation import access_lists, blocks, bundles, calls
+from sequencer.node.rpc.eth.simulation import access_lists, blocks, bundles
 from sequencer.node.rpc.eth.simulation.completion import fill_transaction
 from sequencer.node.rpc.eth.tracing import address_search, debug_traces, otterscan, parity_traces
 from sequencer.protocol.ethereum.block import COINBASE

@@ -6,10 +6,10 @@ import msgspec
 from msgspec import structs
 
 from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth.calls import open_next_block
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation.calls import open_next_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, AccessList, Transaction
 from sequencer.vm.evm.execution import Tracer

@@ -12,11 +12,11 @@ from msgspec import structs
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.rpc.eth.calls import CallState, open_next_block
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json
+from sequencer.node.rpc.eth.overrides import override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation.calls import CallState, open_next_block
-from sequencer.node.rpc.eth.simulation.overrides import override_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.ethereum import state as layout

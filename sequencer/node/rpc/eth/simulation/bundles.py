@@ -16,10 +16,10 @@ from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
 from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.rpc.eth.calls import check_call, guess_gas_limit, read_call
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.objects import format_log
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
-from sequencer.node.rpc.eth.simulation.calls import check_call, guess_gas_limit, read_call
 from sequencer.node.rpc.eth.submission import describe_leg, encode_bundle, make_rejection_error
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import U64_MAX

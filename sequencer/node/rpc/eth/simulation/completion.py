@@ -5,11 +5,11 @@ from __future__ import annotations
 from msgspec import structs
 
 from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth import calls
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.fees import suggest_tip
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation import calls
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import ACCESS_LIST, LEGACY, Transaction, encode_unsigned

@@ -7,9 +7,9 @@ from msgspec import Raw
 from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
 from sequencer.node.rpc.eth.tracing.recorder import (
     NOT_RUN,

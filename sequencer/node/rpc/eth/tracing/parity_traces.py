@@ -12,9 +12,9 @@ from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
+from sequencer.node.rpc.eth.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.chain import Chain, make_error
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots
-from sequencer.node.rpc.eth.simulation.calls import UNTAKEN_MESSAGE, open_state
 from sequencer.node.rpc.eth.tracing.recorder import (
     ONE_STATE,
     UNDONE,

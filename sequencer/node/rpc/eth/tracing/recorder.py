@@ -16,9 +16,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId
 from sequencer.node.http.cpu_budget import run_metered_thread
+from sequencer.node.rpc.eth.calls import CallState
 from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_peer_error, make_missing_state_error
 from sequencer.node.rpc.eth.scheduling import run_sliced
-from sequencer.node.rpc.eth.simulation.calls import CallState
 from sequencer.node.rpc.eth.tracing.crossings import label_flat_calls, label_nested_calls
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction

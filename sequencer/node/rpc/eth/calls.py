@@ -7,8 +7,8 @@ from msgspec import structs
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
 from sequencer.node.rpc.eth.chain import Chain, PeerStates, make_error, make_missing_peer_error
+from sequencer.node.rpc.eth.overrides import override_accounts, override_block
 from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
-from sequencer.node.rpc.eth.simulation.overrides import override_accounts, override_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
