@@ -349,9 +349,8 @@ def _list_base_fee_cases() -> list[Case]:
 def _list_call_cases() -> list[Case]:
     def call(nonce: int = 0, to: int = 902, suffix: bytes = b"", **changes: Any) -> Transaction:
         data = encode_crossing(to, fill(nonce + 1) + suffix)
-        return make_transaction(
-            **{"nonce": nonce, "to": CALLS_ADDRESS, "data": data, "gas": 90_000, "value": 0} | changes
-        )
+        fields: dict[str, Any] = {"nonce": nonce, "to": CALLS_ADDRESS, "data": data, "gas": 90_000, "value": 0}
+        return make_transaction(**fields | changes)
 
     def make(name: str, rules: str, statuses: str, *items: Any, **options: Any) -> Case:
         return _make_case(name, rules, statuses, {100: list(items)}, **{"groups": (1, 1)} | options)

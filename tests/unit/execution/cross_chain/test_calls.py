@@ -102,8 +102,8 @@ def test_a_remote_frame_sees_aliases_its_own_block_and_the_price_that_the_sender
         chains.send(chains.make(CHAIN_B))
     parent = chains.engine.get_state(ROLLUPS[CHAIN_B]).get("head")
     assert isinstance(parent, bytes)
-    fees = {"max_fee_per_gas": 9 * MIN_BASE_FEE, "max_priority_fee_per_gas": 7}
-    assert chains.send(chains.call(encode_remote(RECORDER), **fees)) == COMMITTED
+    call = chains.call(encode_remote(RECORDER), max_fee_per_gas=9 * MIN_BASE_FEE, max_priority_fee_per_gas=7)
+    assert chains.send(call) == COMMITTED
     alias = int.from_bytes(compute_alias(CHAIN_A, ALICE))
     expected = [alias, alias, CHAIN_B, 3, MIN_BASE_FEE + 7, int.from_bytes(keccak(parent))]
     assert [chains.get_storage(CHAIN_B, RECORDER, slot) for slot in range(6)] == expected
