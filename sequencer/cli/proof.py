@@ -21,7 +21,7 @@ from sequencer.cli.common import (
 )
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
-from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.errors import DecodeError, VerificationError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "outcome": (("id",), ()),
@@ -155,8 +155,22 @@ def _verify_and_save(
 
     data = read_hex(hex_proof, "proof", MAX_FILE_BYTES)
     with follow_node(url, genesis_file, trust) as light:
-        proven = verify_response(data, request, light)
+        try:
+            proven = verify_response(data, request, light)
+        except VerificationError as error:
+            if error.check == "proof.subject" and request["kind"] in ("outcome", "inclusion"):
+                _require_item_id(url, request["id"])
+            raise
     return proven, {"file": str(path), "bytes": path.write_bytes(data)}
+
+
+def _require_item_id(url: str | None, digest: object) -> None:
+    """Raise `CommandError` if the node finds an item under this hash, although that item has another id."""
+    if (item_id := call_node(url, "seq_getTransactionReceipt", {"id": digest})["id"]) != digest:
+        raise CommandError(
+            f"the node reports {digest} as a leg or a system transaction of {item_id}; pass that id instead, "
+            f"or prove this transaction with `sequencer proof get effects --id {digest}`"
+        )
 
 
 @app.command()

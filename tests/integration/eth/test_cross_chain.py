@@ -14,6 +14,7 @@ import trio
 
 from sequencer.api.encoding import to_hex
 from sequencer.cli import bundle, proof
+from sequencer.cli.common import CommandError
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.recorder import ONE_STATE, UNDONE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS, compute_alias
@@ -218,6 +219,9 @@ async def test_effects_proof_shows_the_logs_of_both_chains_offline(
     genesis.write_bytes(node.cluster.genesis.to_bytes())
     for digest, file in zip(hashes, files, strict=True):
         await trio.to_thread.run_sync(partial(proof.get, "effects", file, digest, genesis_file=genesis, url=node.url))
+    for command in (partial(proof.receipt, hashes[1], files[1]), partial(proof.get, "outcome", files[1], hashes[1])):
+        with pytest.raises(CommandError, match=f"system transaction of {hashes[0]}.*proof get effects"):
+            await trio.to_thread.run_sync(partial(command, genesis_file=genesis, url=node.url))
 
     capsys.readouterr()
     proof.verify(files, genesis, as_json=True)
