@@ -34,6 +34,7 @@ ALICE, BOB = get_address(ALICE_KEY), get_address(BOB_KEY)
 DEPOSITS, FUNDS, SECONDS, BLOCKS = (70, 30), 1_000, 60, 5
 BAD_SIGNATURE, NOT_CLOSED, NOT_OPEN = "Channels: bad signature", "Channels: not closed", "Channels: not open"
 NOTHING = "Channels: nothing to withdraw"
+UNREACHABLE = "Channels: the token cannot reach that chain"
 GENESIS = make_evm_genesis(evm_gas_per_second=10**9, evm_gas_burst=10**8)
 OFFLINE = Channel(HOME, b"\xcc" * 20, (ALICE, BOB), b"\xdd" * 20, DEPOSITS, salt=bytes(32))
 
@@ -106,6 +107,15 @@ def test_final_state_closes_at_once_and_each_party_withdraws_once_on_a_chain_of_
     for key in (ALICE_KEY, BOB_KEY):
         assert chains.withdraw(key, HOME) == chains.withdraw(key, REMOTE) == NOTHING
     assert (chains.get_gains(HOME), chains.get_gains(REMOTE)) == ([-60, -30], [0, 90])
+
+
+def test_withdrawal_to_another_chain_is_refused_if_only_the_fallback_of_the_token_would_answer(chains: Chains) -> None:
+    # Like WETH, this token accepts unknown functions. It returns true from transferFrom, and nothing otherwise.
+    code = "60015f525f3560e01c6323b872dd146020025ff3"
+    token = chains.deploy(HOME, bytes.fromhex(f"73{code}5f526014600cf3"), ALICE_KEY)
+    chains.channel = replace(chains.channel, token=token)
+    assert chains.send(chains.channel.make_deposit(key=ALICE_KEY)) == COMMITTED
+    assert chains.withdraw(ALICE_KEY, REMOTE) == UNREACHABLE
 
 
 def test_bundle_funds_a_channel_with_tokens_from_another_chain() -> None:

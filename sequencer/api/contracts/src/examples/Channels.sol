@@ -107,12 +107,19 @@ contract Channels {
         channel.balances[party] = 0;
         emit Withdrawn(id, msg.sender, chainId, amount);
         if (chainId == block.chainid) require(terms.token.transfer(msg.sender, amount), "Channels: transfer failed");
-        else BridgedToken(address(terms.token)).transferCrossChain(chainId, msg.sender, amount);
+        else _payRemotely(BridgedToken(address(terms.token)), chainId, amount);
     }
 
     /// @notice Returns a channel's status and the version of its recorded state.
     function getChannel(bytes32 id) external view returns (Status, uint64) {
         return (_getStatus(channels[id]), channels[id].version);
+    }
+
+    /// @dev The fallback function of another token, such as WETH, would accept the transfer and pay nothing.
+    function _payRemotely(BridgedToken token, uint256 chainId, uint256 amount) private {
+        (bool isSuccess, bytes memory answer) = address(token).staticcall(abi.encodeCall(token.isKnownChain, (chainId)));
+        require(isSuccess && answer.length == 32, "Channels: the token cannot reach that chain");
+        token.transferCrossChain(chainId, msg.sender, amount);
     }
 
     /// @dev The period counts blocks as well as seconds, so that a halt of the network cannot use it up.
