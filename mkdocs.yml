@@ -115,6 +115,7 @@ nav:
       - specs/settlement.md
       - specs/l1-contract.md
       - specs/evm.md
+      - specs/wrappers.md
       - specs/execution-api.md
       - specs/objects.md
       - specs/messages.md

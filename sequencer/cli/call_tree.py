@@ -10,9 +10,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.cli.abi_decoder import AbiDecoder, format_bytes
 from sequencer.cli.bundle_trace import escape, list_ethereum_legs
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import Endpoint
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 
 _TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True}}
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}

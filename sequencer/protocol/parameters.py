@@ -130,8 +130,8 @@ class Parameters(WireStruct, frozen=True):
 
     @property
     def evm_block_gas_limit(self) -> int:
-        """The most gas that a block can use, from the rollup's budget and that of encrypted bundles (A34)."""
-        return 2 * (self.evm_gas_burst + self.evm_max_item_gas)  # The last item may overdraw each budget.
+        """The most gas that a block can use, for new items, plaintexts and mixed bundles that have waited (A33)."""
+        return 3 * (self.evm_gas_burst + self.evm_max_item_gas)  # The last item of each kind may exceed its limit.
 
     def validate(self) -> None:
         if self.pace_ms > 2 * self.view_timeout_base_ms:

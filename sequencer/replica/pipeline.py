@@ -20,6 +20,7 @@ from sequencer.ordering.lanes.spam import ItemClass
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.peer_messages import MAX_SYNC_HEADERS
+from sequencer.protocol.items.evm_bundle import make_evm_account
 from sequencer.protocol.items.item import (
     INVALID_ITEM_KIND,
     CertifiedSegment,
@@ -30,7 +31,7 @@ from sequencer.protocol.items.item import (
 )
 from sequencer.protocol.items.leaves import get_envelope_kind
 from sequencer.protocol.items.outcome import ItemResult, Reason, Status
-from sequencer.protocol.primitives import Digest, Height, Instant, Nonce, ValidatorIndex
+from sequencer.protocol.primitives import ChannelKey, Digest, Height, Instant, Nonce, ValidatorIndex
 from sequencer.protocol.results.block_layout import BlockLayout
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.item_checks import CheckedBatch, ItemChecks
@@ -83,6 +84,12 @@ def map_consumed_sequences(items: Sequence[CheckedItem], executed: ExecutedBlock
 def map_gas_used(executed: ExecutedBlock) -> dict[bytes, int]:
     """Return the gas that each Ethereum transaction used in the block, by its encoding."""
     return {each.raw: each.gas_used for sealed in executed.evm_blocks for each in sealed.transactions}
+
+
+def list_evm_senders(executed: ExecutedBlock) -> list[ChannelKey]:
+    """Return the accounts whose nonces the block has used. Those of a mixed bundle belong to none of its items."""
+    embedded = (sealed for sealed in executed.evm_blocks if not sealed.is_external)
+    return [(make_evm_account(sealed.rollup, each.sender), 0) for sealed in embedded for each in sealed.transactions]
 
 
 def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:

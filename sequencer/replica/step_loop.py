@@ -22,6 +22,7 @@ from sequencer.replica.pipeline import (
     FinishedBlock,
     classify_items,
     find_capacity_rejections,
+    list_evm_senders,
     map_consumed_sequences,
     map_gas_used,
 )
@@ -209,6 +210,7 @@ class StepLoop:
         submitted = [checked for checked in items if isinstance(checked, ClientItem)]
         touched = dict.fromkeys(key for checked in submitted for key, _ in checked.nonces)
         touched.update((key, None) for checked in submitted for key in checked.authorities)
+        touched.update(dict.fromkeys(list_evm_senders(done.executed)))
         if any(isinstance(checked, SignedBundle) and checked.bundle.is_control for checked in submitted):
             touched.update(dict.fromkeys(self._services.mempool.evict_rewound()))
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)

@@ -56,8 +56,8 @@ from sequencer.protocol.items.evm_bundle import (
     hash_conditions,
 )
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
+from sequencer.protocol.items.legacy_wrapper import make_wrapper_legs
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import make_wrapper_legs
 from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS

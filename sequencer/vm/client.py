@@ -25,7 +25,7 @@ from sequencer.protocol.ethereum.state import State, read_bytes
 from sequencer.protocol.host.execution_api import BlockResult, ExecuteBlock, InvalidTransaction
 from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.wrapper import decode_block_outputs, encode_block_outputs
+from sequencer.protocol.items.legacy_wrapper import decode_block_outputs, encode_block_outputs
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, RollupId
 from sequencer.protocol.results.proofs import encode_certificate_file
 from sequencer.protocol.state.state_tree import StateTree

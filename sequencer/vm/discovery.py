@@ -21,7 +21,7 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS
-from sequencer.vm.evm.vm import make_evm_factory
+from sequencer.vm.evm.factory import make_rollup_factory
 from sequencer.vm.registry import BUILTIN_VMS, check_version, is_builtin, list_executed, make_vm_factory
 
 ENTRY_POINT_GROUP = "sequencer.vms"
@@ -69,10 +69,10 @@ def load_rollup_vm(rollup: Rollup) -> VMDefinition:
 def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> dict[str, VMDefinition]:
     """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`."""
     # A node must keep voting while another thread computes an expensive precompile.
-    evm = VMDefinition(make_factory=partial(make_evm_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
+    evm = VMDefinition(make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.is_embedded_evm:
+        if rollup.vm == EVM_VM:
             require_engine(rollup.name)
         elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)

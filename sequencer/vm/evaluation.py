@@ -14,7 +14,6 @@ from msgspec import Struct, field
 
 from sequencer.protocol.items.attestation import LegOutput, Verdict
 from sequencer.protocol.items.bundle import Bundle, Leg, OutputReference
-from sequencer.protocol.items.wrapper import list_attested_outputs
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 
@@ -90,7 +89,7 @@ def make_rollup_result(bundle: Bundle, rollup: RollupId, evaluation: Evaluation)
     if any(evaluation.outputs[index] is None for index, leg in enumerate(bundle.legs) if leg.rollup == rollup):
         return RollupResult(None, "", (), None)
     exported = {index: outputs for index, outputs in enumerate(evaluation.outputs) if outputs is not None}
-    return RollupResult(Verdict.YES, "", select_outputs(list_attested_outputs(bundle, rollup), exported), None)
+    return RollupResult(Verdict.YES, "", select_outputs(bundle.exports.get(rollup, ()), exported), None)
 
 
 def select_outputs(names: Iterable[tuple[int, str]], outputs: Mapping[int, Outputs]) -> tuple[LegOutput, ...]:

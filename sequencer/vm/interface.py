@@ -57,8 +57,8 @@ class VM(Protocol):
         """Run `bundle.legs[index]` and return its outputs or its failure. No input may cause an exception (A4).
 
         `earlier_outputs` is indexed by leg and is not None for any leg that this one references. A failed leg may
-        leave partial writes, which the caller reverts. Only the VM of an execution client may return None, which
-        means that the result is not yet known (A38).
+        leave partial writes, which the caller reverts. Only the VM of an Ethereum rollup may return None, which
+        means that the result is not yet known (A38, A48).
         """
 
     def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:

@@ -217,14 +217,16 @@ class EvmTerms:
     conditions: Annotated[tuple[EvmCondition, ...], Range(0, 256)] = ()
 
 
-def compute_binding(chain_id: Digest, terms: EvmTerms, legs: Sequence[Transaction]) -> Digest:
+def compute_binding(
+    chain_id: Digest, terms: EvmTerms, legs: Sequence[Transaction], extra: Digest = bytes(32)
+) -> Digest:
     """Return the storage key of every leg's marker (A30). The legs need a sender but no signature."""
     words = [
         field.to_bytes(32) if isinstance(field, int) else field.rjust(32, b"\0")
         for condition in terms.conditions
         for field in condition
     ]
-    extra = keccak(b"".join(words)) if words else bytes(32)
+    extra = keccak(b"".join(words)) if words else extra
     tuples = [(leg.chain_id, leg.sender, leg.nonce, leg.gas, leg.to, leg.value, keccak(leg.data)) for leg in legs]
     types = ["bytes32", "uint64", "bytes32", "(uint256,address,uint64,uint64,bytes,uint256,bytes32)[]"]
     return keccak(eth_abi.abi.encode(types, [chain_id, terms.valid_until, extra, tuples]))

@@ -5,7 +5,7 @@ code, unless a subclass of `EvmRollup` describes what some code does.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from hashlib import sha256
 from itertools import permutations
@@ -25,6 +25,7 @@ from sequencer_spec.ethereum import (
     is_delegation,
 )
 from sequencer_spec.evm_calls import encode_system_transaction
+from sequencer_spec.evm_mailbox import Log, find_live_failure
 from sequencer_spec.execution.decryption import Decryption
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.quotas import SYSTEM, Quotas, measure_change
@@ -129,6 +130,7 @@ class Execution(NamedTuple):
     """The gas that the sender has paid for."""
     changed_chains: tuple[int, ...]
     """The other chains that the leg has changed, in ascending order."""
+    logs: tuple[Log, ...]
 
 
 class Receipt(NamedTuple):
@@ -137,6 +139,14 @@ class Receipt(NamedTuple):
     raw: bytes
     is_success: bool
     gas_used: int
+    logs: tuple[Log, ...] = ()
+
+
+def compute_bloom(logs: Iterable[Log]) -> bytes:
+    """Return Ethereum's Bloom filter of the logs."""
+    digests = [keccak(value) for log in logs for value in (log.address, *log.topics)]
+    bits = {int.from_bytes(digest[start : start + 2]) % 2_048 for digest in digests for start in (0, 2, 4)}
+    return sum(1 << bit for bit in bits).to_bytes(256)
 
 
 @dataclass(frozen=True)
@@ -147,18 +157,27 @@ class SealedBlock:
     receipts: tuple[Receipt, ...]
 
 
+def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
+    """Return the parameters of a rollup's gas budget and base fee. An external rollup has its own rate (A36)."""
+    if rate := rollup.gas_per_second:
+        return replace(genesis.parameters, evm_gas_per_second=rate, evm_gas_burst=2 * rate)
+    return genesis.parameters
+
+
 class EvmRollup:
     """The state of one rollup, and the transactions of the block that it will seal next."""
 
     def __init__(self, rollup: Rollup, genesis: Genesis) -> None:
-        self.name, self.chain_id, self.parameters = rollup.name, rollup.chain_id, genesis.parameters
+        self.name, self.chain_id, self.parameters = rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis)
         self.state: dict[str, StateValue] = dict(rollup.state)
         self.included: list[Receipt] = []
         self.call_group: dict[int, EvmRollup] = {}
         """The other rollups that this one can call, by chain id (A45)."""
-        self.gas_limit = 2 * (self.parameters.evm_gas_burst + self.parameters.evm_max_item_gas)
+        self.gas_limit = 3 * (self.parameters.evm_gas_burst + self.parameters.evm_max_item_gas)
         self.gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS * (genesis.l1 is not None)
         self.has_deposits = False
+        self.logs: list[Log] = []
+        """Those of the running leg."""
         extra_data = genesis.chain_id[:24] + rollup.chain_id.to_bytes(8)
         self._append(Header(timestamp=genesis.time_ms // 1_000, extra_data=extra_data))
 
@@ -166,6 +185,12 @@ class EvmRollup:
     def base_fee(self) -> int:
         """The base fee of the block that the rollup will seal next."""
         return compute_base_fee(self.head, self.parameters)
+
+    def load(self, state: State) -> None:
+        """Continue from a copy of a state whose latest block is sealed."""
+        self.state = dict(state)
+        fields = zip(rlp.decode(self.read("head")), Header(), strict=True)
+        self.head = Header._make(int.from_bytes(value) if type(kind) is int else value for value, kind in fields)
 
     def read(self, key: str) -> bytes:
         value = self.state.get(key)
@@ -198,6 +223,7 @@ class EvmRollup:
     def run(self, leg: Transaction) -> Execution:
         """Run a leg whose sender can afford it, as Ethereum does."""
         self.credit(leg.sender, 0, nonces=1)
+        self.logs = []
         refund = sum(self._delegate(each) for each in leg.authorizations)
         is_precompile = int.from_bytes(leg.to) in PRECOMPILES
         has_code = not leg.to or is_precompile or self.get_account(leg.to).code_hash != EMPTY_CODE_HASH
@@ -210,7 +236,7 @@ class EvmRollup:
             self.credit(leg.sender, -leg.value)
             self.credit(leg.to, leg.value)
         changed = tuple(chain_id for chain_id, state in others.items() if self.call_group[chain_id].state != state)
-        return Execution(failure, max(spent, leg.floor_gas), used, changed)
+        return Execution(failure, max(spent, leg.floor_gas), used, changed, tuple(self.logs))
 
     def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
         """Run code that earns no refund with this much gas. Return its failure, if any, and the gas that it spent."""
@@ -255,15 +281,16 @@ class EvmRollup:
         if not included and not has_deposits and timestamp < self.head.timestamp + 2:
             return None
         receipts, gas_used = [], 0
-        for raw, is_success, gas in included:
+        for raw, is_success, gas, logs in included:
             gas_used += gas
             prefix = raw[:1] if raw[0] < 0x80 else b""
-            receipts.append(prefix + rlp.encode([int(is_success), gas_used, bytes(256), []]))
+            receipts.append(prefix + rlp.encode([int(is_success), gas_used, compute_bloom(logs), logs]))
         excess = compute_excess(self.head, gas_used, timestamp, self.parameters)
         header = Header(
             parent_hash=self.head.hash,
             transactions_root=compute_trie_root(each.raw for each in included),
             receipts_root=compute_trie_root(receipts),
+            logs_bloom=compute_bloom(log for each in included for log in each.logs),
             number=self.head.number + 1,
             gas_used=gas_used,
             timestamp=timestamp,
@@ -289,17 +316,20 @@ class Origin(Enum):
 
 
 class EvmNetwork:
-    """A network that has only embedded EVM rollups and one epoch. Fee balances pay only for encrypted bundles."""
+    """The embedded EVM rollups and the gas budgets. Alone, it has one epoch, and only encrypted bundles pay fees."""
 
     def __init__(self, genesis: Genesis, rollup_type: type[EvmRollup] = EvmRollup) -> None:
         self.parameters = genesis.parameters
         self.committee, self.accounts = genesis.committee, FeeAccounts(genesis)
-        self.rollups = {each.id: rollup_type(each, genesis) for each in genesis.rollups if each.vm == EVM_VM}
+        embedded = (each for each in genesis.rollups if each.vm == EVM_VM and not each.executors)
+        self.rollups = {each.id: rollup_type(each, genesis) for each in embedded}
         self.rollups_by_chain = {each.chain_id: each for each in self.rollups.values()}
         for one, other in permutations(genesis.rollups, 2):
             if one.call_group == other.call_group != 0:
                 self.rollups[one.id].call_group[other.chain_id] = self.rollups[other.id]
-        self.system = {f"gas/{key}/{name}": 0 for key in (ENCRYPTED_BUDGET, *self.rollups) for name in ("debt", "time")}
+        self.budgets = {ENCRYPTED_BUDGET: self.parameters}
+        self.budgets |= {each.id: get_gas_parameters(each, genesis) for each in genesis.rollups if each.chain_id}
+        self.system = {f"gas/{key}/{name}": 0 for key in self.budgets for name in ("debt", "time")}
         self.quotas = Quotas(genesis)
 
     def admit_encrypted(self, items: Iterable[CheckedItem], height: Height, time_ms: int) -> Decryption:
@@ -312,12 +342,16 @@ class EvmNetwork:
         """Return the gas budget of encrypted bundles (A34)."""
         return self.parameters.evm_gas_burst - self._get_debt(ENCRYPTED_BUDGET, time_ms)
 
+    def has_gas(self, budget: int, time_ms: int) -> bool:
+        """Return whether a budget is positive (A34)."""
+        return self._get_debt(budget, time_ms) < self.budgets[budget].evm_gas_burst
+
     def _get_debt(self, budget: int, time_ms: int) -> int:
         """A34."""
-        refill = self.parameters.evm_gas_per_second * (time_ms - self.system[f"gas/{budget}/time"]) // 1_000
+        refill = self.budgets[budget].evm_gas_per_second * (time_ms - self.system[f"gas/{budget}/time"]) // 1_000
         return max(0, self.system[f"gas/{budget}/debt"] - refill)
 
-    def _spend(self, budget: int, gas: int, time_ms: int) -> None:
+    def spend(self, budget: int, gas: int, time_ms: int) -> None:
         """A34."""
         self.system[f"gas/{budget}/debt"] = self._get_debt(budget, time_ms) + gas
         self.system[f"gas/{budget}/time"] = time_ms
@@ -330,7 +364,7 @@ class EvmNetwork:
         before = dict(self.rollups[message.destination].state)
         self.rollups[message.destination].credit(message.to[12:], message.amount * 10**9)
         self.rollups[message.destination].has_deposits = True
-        self._record_growth(message.destination, before)
+        self.record_growth(message.destination, before)
         return Status.COMMIT, ""
 
     def execute(self, item: EvmBundle, time_ms: int, origin: Origin) -> tuple[Status, str]:
@@ -338,11 +372,10 @@ class EvmNetwork:
         legs = [(self.rollups[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
         if refusal := self._check_admission(item, legs, time_ms, origin):
             return Status.INADMISSIBLE, refusal.value
-        before = {key: dict(rollup.state) for key, rollup in self.rollups.items()}
+        before = self.copy_states()
         executions: list[Execution] = []
         reason = self._find_false_condition(item, time_ms // 1_000) or self._run(legs, executions)
-        is_full = not all(self.quotas.has_room(key, old, self._list_writes(key, old)) for key, old in before.items())
-        is_full = is_full and origin is not Origin.FORCED
+        is_full = not self.has_room(before) and origin is not Origin.FORCED
         if not reason and is_full:
             reason = Reason.STATE_FULL.value
         spent = [each.gas_spent for each in executions] + [leg.min_gas for _, leg in legs[len(executions) :]]
@@ -356,14 +389,28 @@ class EvmNetwork:
                 rollup.credit(leg.sender, 0, nonces=1)
                 rollup.pay(leg, gas)
         for index, (rollup, leg) in enumerate(legs):
-            rollup.included.append(Receipt(leg.raw, not reason, paid[index]))
-            for chain_id in () if reason else executions[index].changed_chains:
-                raw = encode_system_transaction(chain_id, rollup.chain_id, keccak(leg.raw))
-                self.rollups_by_chain[chain_id].included.append(Receipt(raw, True, 0))
-            self._spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else item.rollups[index], spent[index], time_ms)
+            if reason:
+                rollup.included.append(Receipt(leg.raw, False, paid[index]))
+            else:
+                self.include(rollup, leg, executions[index])
+            self.spend(ENCRYPTED_BUDGET if origin is Origin.DECRYPTED else item.rollups[index], spent[index], time_ms)
         for key, state in before.items():
-            self._record_growth(key, state)
+            self.record_growth(key, state)
         return Status.ABORT if reason else Status.COMMIT, reason
+
+    def include(self, rollup: EvmRollup, leg: Transaction, execution: Execution) -> None:
+        """Append a committed leg and its system transactions to the open blocks (A33, A46)."""
+        rollup.included.append(Receipt(leg.raw, True, execution.gas_used, execution.logs))
+        for chain_id in execution.changed_chains:
+            raw = encode_system_transaction(chain_id, rollup.chain_id, keccak(leg.raw))
+            self.rollups_by_chain[chain_id].included.append(Receipt(raw, True, 0))
+
+    def copy_states(self) -> dict[RollupId, State]:
+        return {key: dict(rollup.state) for key, rollup in self.rollups.items()}
+
+    def has_room(self, before: dict[RollupId, State]) -> bool:
+        """Return whether every rollup has room for its growth since the states `before` (A28)."""
+        return all(self.quotas.has_room(key, old, self._list_writes(key, old)) for key, old in before.items())
 
     def end_block(self, time_ms: int) -> dict[RollupId, SealedBlock]:
         """Return the blocks that the rollups seal after the items of a height."""
@@ -374,7 +421,7 @@ class EvmNetwork:
         after = self.rollups[key].state
         return {name: after.get(name, 0) for name in before | after if before.get(name) != after.get(name)}
 
-    def _record_growth(self, key: RollupId, before: State) -> None:
+    def record_growth(self, key: RollupId, before: State) -> None:
         """A28."""
         self.quotas.sizes[key] += measure_change(before, self._list_writes(key, before))
 
@@ -400,8 +447,8 @@ class EvmNetwork:
             return Reason.CONDITION_FAILED
         if origin is not Origin.FORCED and any(leg.max_fee < rollup.base_fee for rollup, leg in legs):
             return Reason.UNDERPRICED
-        debt = max(self._get_debt(rollup, time_ms) for rollup in item.rollups)
-        return Reason.GAS_FULL if origin is Origin.ORDERED and debt >= self.parameters.evm_gas_burst else None
+        has_gas = all(self.has_gas(rollup, time_ms) for rollup in item.rollups)
+        return Reason.GAS_FULL if origin is Origin.ORDERED and not has_gas else None
 
     def _find_false_condition(self, item: EvmBundle, timestamp: int) -> str:
         for index, condition in enumerate(item.terms.conditions):
@@ -420,4 +467,6 @@ class EvmNetwork:
             executions.append(rollup.run(leg))
             if executions[-1].failure:
                 return f"NO:{rollup.name}:{executions[-1].failure}@legs[{index}]"
+            if failure := find_live_failure((each.logs for each in executions), index == len(legs) - 1):
+                return f"NO:{legs[failure[1]][0].name}:{failure[0]}@legs[{failure[1]}]"
         return ""

@@ -1,11 +1,14 @@
-"""Three small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
+"""Four small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
 
 A *marker* is a storage slot that only one leg writes, so that the state shows whether that leg took effect.
 """
 
+import eth_abi.abi
+
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
 from sequencer_spec.evm_execution import EvmRollup
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, SENT, SENT_DATA, TAKEN, Log, Message
 
 MARKER_CONTRACT = b"\xc0\xde" * 10
 MARKER_BYTES = 32
@@ -24,13 +27,30 @@ PROGRAMS = {
         "5b"
     ),
     SWITCH_ADDRESS: bytes.fromhex("5f 5f fd"),
+    MAILBOX_ADDRESS: bytes.fromhex(
+        "6020 35 5f 35 6040 36 03"  # topics = calldataload(0), calldataload(32); size = calldatasize() - 64
+        "80 6040 5f 37 5f a2"  # calldatacopy(0, 64, size); log2(0, size, *topics)
+    ),
 }
-"""The code by address. In place of `Calls`, a relay passes its calldata on, and reverts afterwards if it got ether."""
+"""The code by address. In place of `Calls`, a relay passes its calldata on, and reverts afterwards if it got ether.
+
+The mailbox logs whatever its calldata says.
+"""
 
 
 def encode_crossing(chain_id: int, data: bytes) -> bytes:
     """Return the calldata with which the relay calls the marker contract of another chain."""
     return chain_id.to_bytes(32) + bytes(20) + MARKER_CONTRACT + data
+
+
+def encode_send(source_chain_id: int, message: Message) -> bytes:
+    """Return the calldata with which the mailbox logs that a message is sent."""
+    return SENT + message.compute_key(source_chain_id) + eth_abi.abi.encode(SENT_DATA, [message.payload, *message[:4]])
+
+
+def encode_take(source_chain_id: int, message: Message) -> bytes:
+    """Return the calldata with which the mailbox logs that a message is taken."""
+    return TAKEN + message.compute_key(source_chain_id)
 
 
 class ProgramRollup(EvmRollup):
@@ -39,6 +59,13 @@ class ProgramRollup(EvmRollup):
     def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
         if leg.to == CALLS_ADDRESS:
             return self._run_relay(leg, gas)
+        if leg.to == MAILBOX_ADDRESS:
+            size = len(leg.data) - 64
+            words = -(-size // 32)
+            if (spent := 1_157 + 6 * words + words**2 // 512 + 8 * size) > gas:
+                return "HALT", gas
+            self.logs.append(Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:]))
+            return "", spent
         failure, spent = _run_marker_contract(leg.data, gas)
         if not failure:
             self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"

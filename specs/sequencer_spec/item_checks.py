@@ -5,8 +5,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Annotated, Any
 
-from sequencer_spec.encoding import U64, U64_MAX, DecodeError, InvalidError, Range, convert, decode, decode_value
-from sequencer_spec.ethereum import MIN_BASE_FEE, EvmTerms, decode_transaction, is_bound
+from sequencer_spec import wrappers
+from sequencer_spec.encoding import U64, DecodeError, InvalidError, Range, convert, decode, decode_value
+from sequencer_spec.ethereum import MIN_BASE_FEE, EvmTerms, Transaction, compute_binding, decode_transaction, is_bound
+from sequencer_spec.evm_mailbox import Message
 from sequencer_spec.signatures import decode_signers, verify
 from sequencer_spec.types import inbox
 from sequencer_spec.types.attestation import (
@@ -19,7 +21,7 @@ from sequencer_spec.types.attestation import (
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
-from sequencer_spec.types.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis
+from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis
 from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, Digest, RollupId
@@ -80,7 +82,7 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             return accusation
         case _:
             _, terms, raws = convert(value, tuple[U64, EvmTerms, Annotated[tuple[bytes, ...], Range(1, MAX_LEGS)]])
-            bundle = check_transactions(raws, terms, genesis, EVM_VM)
+            bundle = check_transactions(raws, terms, genesis)
             markers = [(marker,)] if marker else []
             check(all(leg.plaintext_markers == markers for leg in bundle.transactions), Reason.BAD_BINDING)
             return bundle
@@ -134,6 +136,11 @@ def check_forced_item(item: bytes, genesis: Genesis) -> SignedBundle | EvmBundle
     checked = check_item(item, genesis)
     if isinstance(checked, EvmBundle) and sum(leg.gas for leg in checked.transactions) > inbox.MAX_FORCED_GAS:
         return Rejection(Reason.OVERSIZE)
+    legs = [leg for leg in checked.bundle.legs if leg.gas] if isinstance(checked, SignedBundle) else []
+    if sum(leg.gas for leg in legs) > inbox.MAX_FORCED_GAS:
+        return Rejection(Reason.OVERSIZE)
+    if not all(genesis.get_rollup(leg.rollup).executors for leg in legs):
+        return Rejection(Reason.UNKNOWN_ROLLUP)
     if isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
         return Rejection(Reason.UNKNOWN_KIND)
     assert isinstance(checked, SignedBundle | EvmBundle | Rejection)
@@ -149,7 +156,7 @@ def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> Checked
         return Rejection(Reason.OVERSIZE)
     if isinstance(checked, SignedBundle):
         inner = checked.bundle
-        if inner.is_system or any(genesis.get_rollup(rollup).vm == ANVIL_VM for rollup in inner.rollups):
+        if inner.is_system or any(leg.gas for leg in inner.legs):
             return Rejection(Reason.UNKNOWN_ROLLUP)
         if (inner.payer, inner.channel, inner.sequence) != (encrypted.payer, encrypted.channel, encrypted.sequence):
             return Rejection(Reason.BAD_BINDING)
@@ -182,12 +189,14 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
     if bundle.is_encrypted:
         _check_encrypted_bundle(bundle.legs[0], genesis.parameters.evm_max_item_gas)
-    elif any(vms.get(leg.rollup) == ANVIL_VM for leg in bundle.legs):
-        _check_envelope(bundle, genesis)
     else:
         for leg in bundle.legs:
-            check(vms.get(leg.rollup) != EVM_VM, Reason.UNKNOWN_ROLLUP)
-            check(vms.get(leg.rollup) == DATA_VM or not leg.entries, Reason.UNKNOWN_ROLLUP)
+            check((vms.get(leg.rollup) in (EVM_VM, CLIENT_VM)) == bool(leg.gas), Reason.UNKNOWN_ROLLUP)
+            check(vms.get(leg.rollup) == DATA_VM or leg.gas or not leg.entries, Reason.UNKNOWN_ROLLUP)
+    if any(leg.gas for leg in bundle.legs):
+        _check_wrapper(bundle, genesis)
+        if wrappers.get_valid_until(bundle) == 0:
+            return
     if bundle.is_system:
         _check_system_item(bundle)
         check(not bundle.legs[0].references, Reason.BAD_REFERENCE)
@@ -197,7 +206,7 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     is_timely = bundle.decide_within >= genesis.min_decide_within if is_external else bundle.decide_within == 0
     check(is_timely, Reason.BAD_DECIDE_WITHIN)
     for index, leg in enumerate(bundle.legs):
-        check(all(reference.leg < index for reference in leg.references), Reason.BAD_REFERENCE)
+        check(all(each.leg < index and not bundle.legs[each.leg].gas for each in leg.references), Reason.BAD_REFERENCE)
     _check_balance(bundle)
     check(not any(_flows_back(bundle, rollup) for rollup in external), Reason.BAD_REFERENCE)
     if is_external:
@@ -247,31 +256,66 @@ def _flows_back(bundle: Bundle, rollup: RollupId) -> bool:
     return rollup in reached
 
 
-def _check_envelope(bundle: Bundle, genesis: Genesis) -> None:
+def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
     """A36."""
-    check(all(len(leg.entries) == 1 for leg in bundle.legs), Reason.MALFORMED)
-    windows = [condition for condition in bundle.legs[0].conditions if isinstance(condition, TimeWindow)]
-    valid_until = max((window.high_ms // 1_000 for window in windows), default=0)
-    check(1_000 * valid_until + 999 <= U64_MAX, Reason.MALFORMED)
-    inner = check_transactions([leg.entries[0] for leg in bundle.legs], EvmTerms(valid_until), genesis, ANVIL_VM)
-    conditions = (TimeWindow(0, 1_000 * valid_until + 999),) if valid_until else ()
-    for leg, rollup in zip(bundle.legs, inner.rollups, strict=True):
-        check(leg == Leg(rollup, bundle.payer, conditions, (), None, leg.entries), Reason.MALFORMED)
+    embedded = {rollup.id for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors}
+    check(not embedded.issuperset(bundle.rollups), Reason.UNKNOWN_ROLLUP)
+    check(sum(leg.gas for leg in bundle.legs) <= wrappers.MAX_WRAPPER_GAS, Reason.OVERSIZE)
+    wrapped, is_plain = wrappers.list_transactions(bundle, genesis), wrappers.get_valid_until(bundle) == 0
+    for _, rollup, leg, _ in wrapped:
+        check(leg.chain_id == genesis.get_rollup(rollup).chain_id, Reason.WRONG_CHAIN)
+        check(leg.sender != wrappers.COURIER, Reason.BAD_SIGNATURE)
+        check(leg.max_fee >= MIN_BASE_FEE or genesis.get_rollup(rollup).vm != EVM_VM, Reason.UNDERPRICED)
+        check(not leg.plaintext_markers and inbox.FORCED_ONLY_ADDRESS not in dict(leg.access_list), Reason.BAD_BINDING)
+        check(not leg.markers if is_plain else leg.type != 4, Reason.BAD_BINDING)
+    if not is_plain:
+        _check_bound_wrapper(bundle, wrapped, genesis)
+        return
+    first, gas = bundle.legs[0], sum(each.transaction.gas for each in wrapped)
+    check(len(bundle.legs) == 1 and not bundle.deps and first.gas == gas, Reason.MALFORMED)
+    check((first.signer, first.conditions, first.access) == (bundle.payer, (), None), Reason.MALFORMED)
+    check(bundle.decide_within == 0, Reason.BAD_DECIDE_WITHIN)
 
 
-def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis, vm: str) -> EvmBundle:
-    """Apply the four steps of A29 with the chain ids of the rollups that have the given VM."""
-    rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in genesis.rollups if rollup.vm == vm}
-    legs = tuple(decode_transaction(raw, is_osaka=vm == EVM_VM) for raw in raws)
+def _check_bound_wrapper(bundle: Bundle, wrapped: Sequence[wrappers.WrappedTransaction], genesis: Genesis) -> None:
+    """Steps 5 and 6 of A36."""
+    keys, valid_until = [key for each in wrapped for key, _ in each.messages], wrappers.get_valid_until(bundle)
+    check(len(set(keys)) == len(keys) <= 16, Reason.MALFORMED)
+    waiting: list[Message] = []
+    for position, rollup_id, transaction, messages in wrapped:
+        leg, rollup = bundle.legs[position], genesis.get_rollup(rollup_id)
+        arriving = [each for each in waiting if each.chain_id == rollup.chain_id]
+        waiting = [each for each in waiting if each not in arriving] + [message for _, message in messages]
+        gas = transaction.gas + sum(map(wrappers.compute_delivery_gas, arriving)) * (rollup.vm == CLIENT_VM)
+        window, access = TimeWindow(0, 1_000 * valid_until + 999), None if rollup.executors else ()
+        found = leg.signer, leg.conditions, leg.access, leg.gas
+        check(found == (bundle.payer, (window,), access, gas), Reason.MALFORMED)
+    check(not waiting, Reason.MALFORMED)
+    legs = [each.transaction for each in wrapped]
+    _check_nonces(legs)
+    extra = wrappers.compute_extra([(index, leg) for index, leg in enumerate(bundle.legs) if not leg.gas])
+    binding = compute_binding(genesis.chain_id, EvmTerms(valid_until), legs, extra)
+    check(all(leg.markers == [(binding,)] for leg in legs), Reason.BAD_BINDING)
+
+
+def _check_nonces(legs: Sequence[Transaction]) -> None:
+    next_nonces: dict[tuple[int | None, bytes], int] = {}
+    for leg in legs:
+        check(next_nonces.get((leg.chain_id, leg.sender), leg.nonce) == leg.nonce, Reason.BAD_BINDING)
+        next_nonces[leg.chain_id, leg.sender] = leg.nonce + 1
+
+
+def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis) -> EvmBundle:
+    """Apply the four steps of A29."""
+    embedded = (rollup for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors)
+    rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in embedded}
+    legs = tuple(map(decode_transaction, raws))
     for index, leg in enumerate(legs):
         check(leg.chain_id in rollups, Reason.WRONG_CHAIN)
         check(sum(each.gas for each in legs[: index + 1]) <= genesis.parameters.evm_max_item_gas, Reason.OVERSIZE)
         check(leg.max_fee >= MIN_BASE_FEE, Reason.UNDERPRICED)
         check(leg.type != 4 or terms.valid_until == 0, Reason.BAD_BINDING)
     check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
-    next_nonces: dict[tuple[int | None, bytes], int] = {}
-    for leg in legs:
-        check(next_nonces.get((leg.chain_id, leg.sender), leg.nonce) == leg.nonce, Reason.BAD_BINDING)
-        next_nonces[leg.chain_id, leg.sender] = leg.nonce + 1
+    _check_nonces(legs)
     check(is_bound(genesis.chain_id, terms, legs), Reason.BAD_BINDING)
     return EvmBundle(terms, legs, tuple(rollups[leg.chain_id] for leg in legs))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
+from sequencer.execution.atomicity.gas_budget import get_available_gas
 from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import CONTENDED, DEPOSIT_UNFUNDED, BundleOutcome, ExecutionConfig
 from sequencer.execution.atomicity.pending_item import PendingItem
@@ -18,7 +19,7 @@ from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
-from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
@@ -50,7 +51,7 @@ class AdmissionChecks:
         height = self.get_validity_height(bundle)
         rejection = system_state.check_payer(self._system, bundle, height, max_fee, is_decrypted)
         rejection = rejection or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
-        if rejection is not None:
+        if rejection := rejection or self._check_gas(bundle):
             return rejection
         item = self._table.make_bundle_item(bundle, self._block, index)
         for dep in bundle.deps:
@@ -62,6 +63,14 @@ class AdmissionChecks:
         if rejection is not None and self.find_early_abort(item, bundle, max_fee) is None:
             return rejection
         return item
+
+    def _check_gas(self, bundle: Bundle) -> Rejection | None:
+        """Return a rejection if a wrapper declares gas on a rollup whose budget is spent (A36)."""
+        for rollup in () if self._config.is_forced else bundle.declared_gas:
+            parameters = self._config.get_gas_parameters(rollup)
+            if get_available_gas(self._system.get_amount, rollup, self._block.time_ms, parameters) <= 0:
+                return Rejection(Reason.GAS_FULL, "item")
+        return None
 
     def get_validity_height(self, bundle: Bundle) -> Height:
         """Return the height that the bundle's validity window must contain (B8)."""

@@ -22,7 +22,6 @@ from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestati
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import list_attested_outputs
 from sequencer.protocol.primitives import Height
 from sequencer.protocol.state.journal import Journal
 
@@ -47,8 +46,8 @@ def check_attestation(
 def _check_verdict(attestation: VerdictAttestation, table: PendingTable) -> Rejection | None:
     item = table.get_undecided(attestation.bundle_id)
     participant = None if item is None else item.participants.get(attestation.rollup)
-    if item is None or item.bundle is None or participant is None:
-        return _make_stale("bundle_id", "is not an undecided bundle on this rollup")
+    if item is None or item.bundle is None or participant is None or item.needs_no_verdict:
+        return _make_stale("bundle_id", "is not a bundle that waits for a verdict of this rollup")
     # An identical stored attestation has already passed the output check, so duplicates skip it.
     stored = participant.certificates.get(attestation.assumption)
     # mutant: unreferenced_outputs_accepted
@@ -67,7 +66,7 @@ def _check_verdict(attestation: VerdictAttestation, table: PendingTable) -> Reje
 
 def _are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
     """Return whether other rollups reference every output. Extra outputs would be storage that no fee covers."""
-    allowed = list_attested_outputs(bundle, attestation.rollup)
+    allowed = bundle.exports.get(attestation.rollup, ())
     return {(leg, name) for leg, name, _ in attestation.outputs} <= set(allowed)
 
 

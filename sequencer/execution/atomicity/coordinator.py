@@ -15,9 +15,10 @@ drains the queue with `process_queue` after each call. No item can cause an exce
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from heapq import heappop, heappush
 
-from sequencer.execution.atomicity import certificates, inbox, system_state
+from sequencer.execution.atomicity import certificates, gas_budget, inbox, system_state
 from sequencer.execution.atomicity.admission import AdmissionChecks
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.decisions import BlockDecisions, DecidedItem, OutcomeWindow
@@ -32,6 +33,7 @@ from sequencer.execution.atomicity.outcome import (
     apply_commit_rule,
     find_deadline_outcome,
     find_outcome,
+    is_ready_for_evm,
     list_rollups_to_suspend,
 )
 from sequencer.execution.atomicity.pending_item import PendingItem
@@ -39,7 +41,7 @@ from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.execution.atomicity.stake_operations import apply_accusation
-from sequencer.execution.atomicity.state_growth import check_growth, compute_state_fee
+from sequencer.execution.atomicity.state_growth import STATE_FULL, check_growth, compute_state_fee
 from sequencer.execution.atomicity.state_quota import (
     SYSTEM_SIZE_KEY,
     Growth,
@@ -58,6 +60,7 @@ from sequencer.protocol.items.attestation import (
     ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
+    Verdict,
     VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Bundle
@@ -71,8 +74,8 @@ from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.evaluation import Evaluation
-from sequencer.vm.evm.execution import Sliced
-from sequencer.vm.interface import VM, BlockContext, Outputs
+from sequencer.vm.evm.execution import WORK_PER_SLICE, Sliced
+from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 
 
 class Coordinator:
@@ -96,6 +99,8 @@ class Coordinator:
         """The most recently certified roots of each external rollup."""
         self._queue: list[tuple[tuple[Height, int], PendingItem]] = []
         """The items to re-evaluate, as a heap ordered by their unique log positions."""
+        self.paused: Sliced[None] | None = None
+        """The Ethereum legs of a mixed bundle, while they run. A flush would invalidate their checkpoints."""
 
     def begin(self, block: BlockContext, system: Journal, vms: Mapping[RollupId, VM]) -> None:
         """Start a block on the system state and the VMs of the locally executed rollups."""
@@ -159,15 +164,21 @@ class Coordinator:
     @property
     def has_queued_items(self) -> bool:
         """Whether `process_queue` must run before the next item or timeout."""
-        return bool(self._queue)
+        return bool(self._queue) or self.paused is not None
 
     def process_queue(self, max_work: int) -> int:
         """Re-evaluate queued items in log order until `max_work` is reached, and return the work done.
 
         A decision only queues later items, so the queue always drains.
         """
+        if self.paused is not None:
+            try:
+                next(self.paused)
+            except StopIteration:
+                self.paused = None
+            return WORK_PER_SLICE
         work = 0
-        while self._queue and work < max_work:
+        while self._queue and work < max_work and self.paused is None:
             item = heappop(self._queue)[1]
             item.is_queued = False
             if item.status is Status.PENDING:
@@ -223,6 +234,10 @@ class Coordinator:
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
         if not is_decrypted:
             system_state.consume_sequence(self._system, bundle)
+        for rollup, gas in bundle.declared_gas.items():
+            gas_budget.spend_gas(
+                self._system, rollup, gas, self._block.time_ms, self._config.get_gas_parameters(rollup)
+            )
         item.is_forced = is_forced
         outcome, run = admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
@@ -232,6 +247,8 @@ class Coordinator:
             deliveries.reserve_sends(self._system, item.sends)
         if outcome is None:
             self._defer(item, bundle, run, max_fee)
+            if is_ready_for_evm(item):
+                self._enqueue(item)
             return ItemResult(index, bundle.id, Status.PENDING, "", item.held_fee)
         fee = self._decide(item, bundle, outcome, run)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
@@ -510,5 +527,21 @@ class Coordinator:
         outcome = self._find_outcome(item, item.bundle)
         if outcome is not None:
             self._decide(item, item.bundle, outcome, run)
-        elif run is not None:
+            return
+        if run is not None:
             run.revert()
+        if is_ready_for_evm(item):
+            self.paused = self.evm.apply_mixed(item.bundle, partial(self._decide_mixed, item, item.bundle))
+
+    def _decide_mixed(self, item: PendingItem, bundle: Bundle, failure: LegFailure | None, has_room: bool) -> bool:
+        """Decide a bundle whose legs on embedded EVM rollups have just run, and return whether it commits (A48)."""
+        if failure is not None:
+            failed = item.participants[failure.rollup]
+            failed.verdict, failed.reason, failed.failure = Verdict.NO, failure.reason, failure
+        for participant in item.participants.values():
+            if participant.runs_last and failure is None:
+                participant.verdict = Verdict.YES
+        outcome = self._find_outcome(item, bundle) if failure or has_room else STATE_FULL
+        assert outcome is not None
+        self._decide(item, bundle, outcome, None)
+        return outcome is COMMIT

@@ -42,7 +42,7 @@ class DryRunResult:
     failures: tuple[LegFailure, ...]
     """The first failing leg of each rollup, sorted by rollup."""
     unevaluated_rollups: tuple[RollupId, ...] = ()
-    """The bundle's rollups that this node does not execute, sorted."""
+    """The bundle's rollups that this node does not execute, and its Ethereum rollups, sorted."""
 
 
 class DryRunner(Protocol):
@@ -74,7 +74,7 @@ def dry_run_bundle(
 ) -> DryRunResult:
     """Apply the stateful checks, run the legs of all locally executed rollups and revert them."""
     parameters = config.parameters
-    unevaluated = tuple(rollup for rollup in bundle.rollups if not runner.is_local(rollup))
+    unevaluated = tuple(rollup for rollup in bundle.rollups if not runner.can_dry_run(bundle, rollup))
     max_fee = fees.compute_max_fee(bundle, parameters)
     item = admission.check_bundle(0, bundle, max_fee)
     if isinstance(item, Rejection):

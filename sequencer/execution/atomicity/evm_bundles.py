@@ -1,12 +1,12 @@
-"""Admit, run and decide bundles of Ethereum transactions (A31, A32).
+"""Admit, run and decide Ethereum transactions on embedded EVM rollups (A31, A32, A48).
 
-Such a bundle touches only embedded EVM rollups, on which nothing ever waits, so it is decided at its position. It runs
-in slices. Its writes are tentative until the last slice, and no journal may be flushed before then.
+Nothing ever waits on these rollups. An item of kind 7 runs at its position, and a mixed bundle at its decision. Both
+run in slices. Their writes are tentative until the last slice, and no journal may be flushed before then.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import count
 from typing import NamedTuple
@@ -18,27 +18,28 @@ from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig, apply_commit_rule
 from sequencer.execution.atomicity.state_growth import STATE_FULL
 from sequencer.execution.atomicity.state_quota import Growth, find_full_namespace, measure_growth, record_growth
-from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction
+from sequencer.protocol.ethereum.block import IncludedTransaction
 from sequencer.protocol.ethereum.block_inputs import Linkage
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction, compute_alias
-from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account, read_storage
-from sequencer.protocol.ethereum.transaction import Transaction, get_impersonated_sender
+from sequencer.protocol.ethereum.transaction import get_impersonated_sender
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, EvmBundle, EvmCondition, EvmConditionKind
 from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.wrapper import read_wrapper
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.executed import Decision
 from sequencer.protocol.state.journal import Journal
-from sequencer.vm.evm.execution import REVERTED, Environment, Execution, Sliced
-from sequencer.vm.evm.mailbox import Mailbox
-from sequencer.vm.evm.vm import ChainFinder, EvmVM
+from sequencer.vm.evm.execution import Environment, Execution, Sliced
+from sequencer.vm.evm.legs import check_deadline, describe_funds, describe_output, make_receipt, run_legs, run_wrapper
+from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM, BlockContext, LegFailure
 
 _SUMMARIES = {
     "HALT": "out of gas or another exceptional halt",
     "INSUFFICIENT": "insufficient funds for gas * price + value",
-    "NONCE": "an earlier leg has used the sender's nonce",
+    "NONCE": "another transaction has used the sender's nonce",
     "CONDITION": "a false condition",
 }
 
@@ -106,7 +107,7 @@ class EvmRunner:
                 costs[payer] = reserved.get(payer, 0) if reserved else 0
             costs[payer] += bundle.get_max_cost(transaction)
             if account.balance < costs[payer]:
-                return Rejection(Reason.UNFUNDED, path, _describe_funds(transaction, account.balance, costs[payer]))
+                return Rejection(Reason.UNFUNDED, path, describe_funds(transaction, account.balance, costs[payer]))
         if bundle.is_plain and (failure := self._check_conditions(bundle)):
             detail = f"conditional rejected: expected {failure.expected}, found {failure.actual}"
             return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
@@ -144,7 +145,8 @@ class EvmRunner:
         checkpoints = {self.vms[rollup]: self.vms[rollup].checkpoint() for rollup in bundle.rollups}
         executions: list[Execution] = []
         find_chain = partial(self._join, checkpoints)
-        failure = self._check_conditions(bundle) or (yield from self._run_legs(bundle, executions, find_chain))
+        legs = [(self.vms[rollup], each) for rollup, each in zip(bundle.rollups, bundle.transactions, strict=True)]
+        failure = self._check_conditions(bundle) or (yield from run_legs(legs, self.evm_block, executions, find_chain))
         growth = _measure_growth(checkpoints)
         outcome = self._find_outcome(failure, growth)
         spent = [each.gas_spent for each in executions]
@@ -165,16 +167,46 @@ class EvmRunner:
             budget = ENCRYPTED_BUDGET if is_decrypted else rollup
             gas_budget.spend_gas(self.system, budget, gas, self.block.time_ms, self.config.parameters)
         receipts = []
-        for index, transaction in enumerate(bundle.transactions):
+        for index, (vm, transaction) in enumerate(legs):
             execution = executions[index] if index < len(executions) else None
-            receipt = _make_receipt(bundle, transaction, execution, outcome is COMMIT, charged[index])
-            vm = self.vms[bundle.rollups[index]]
-            if execution and execution.remote_logs and outcome is COMMIT:
-                receipt = yield from self._include_system_transactions(vm.rollup.chain_id, receipt, execution)
-            receipts.append(receipt)
-            vm.inputs.steps.append(next(self._steps))
-            yield from vm.include(receipt)
+            receipt = make_receipt(bundle.id, transaction, execution, outcome is COMMIT, charged[index])
+            receipts.append((yield from self._include(vm, receipt, execution)))
         return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
+
+    def apply_mixed(self, bundle: Bundle, decide: Callable[[LegFailure | None, bool], bool]) -> Sliced[None]:
+        """Run the legs that a mixed bundle has on embedded EVM rollups, and keep them if the bundle commits (A48).
+
+        `decide` gets their failure and whether the rollups have room for them, and returns whether the bundle commits.
+        """
+        wrapper = read_wrapper(bundle, self.vms)
+        legs, executions = [leg for leg in wrapper.legs if leg.rollup in self.vms], list[Execution]()
+        checkpoints = {self.vms[leg.rollup]: self.vms[leg.rollup].checkpoint() for leg in legs}
+        failure = check_deadline(wrapper, self.vms, self.block)
+        if failure is None and self.is_suspended:
+            detail = "the block has a test control"
+            failure = LegFailure(legs[0].rollup, "BUSY", f"legs[{legs[0].position}]", "success", detail)
+        find_chain = partial(self._join, checkpoints)
+        failure = failure or (yield from run_wrapper(wrapper, self.vms, self.evm_block, executions, find_chain))
+        growth = _measure_growth(checkpoints)
+        # mutant: mixed_abort_keeps_evm_legs
+        if not decide(failure, self._has_room(growth)):
+            for vm, checkpoint in checkpoints.items():
+                vm.revert(checkpoint)
+            return
+        record_growth(self.system, growth)
+        for leg, execution in zip(legs, executions, strict=True):
+            receipt = make_receipt(bundle.id, leg.transaction, execution, True, execution.gas_used)
+            yield from self._include(self.vms[leg.rollup], receipt, execution)
+
+    def _include(
+        self, vm: EvmVM, receipt: IncludedTransaction, execution: Execution | None
+    ) -> Sliced[IncludedTransaction]:
+        """Append a leg to its block, and return it with the links to its system transactions."""
+        if execution and execution.remote_logs and receipt.is_success:
+            receipt = yield from self._include_system_transactions(vm.rollup.chain_id, receipt, execution)
+        vm.inputs.steps.append(next(self._steps))
+        yield from vm.include(receipt)
+        return receipt
 
     def _join(self, checkpoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
         """Return a chain that a leg is about to call, after adding it to those that an abort reverts."""
@@ -204,37 +236,6 @@ class EvmRunner:
                 IncludedTransaction(system.raw, sender, leg.item_id, True, 0, logs, b"")
             )
         return structs.replace(leg, remote_transactions=tuple(links))
-
-    def _run_legs(
-        self, bundle: EvmBundle, executions: list[Execution], find_chain: ChainFinder
-    ) -> Sliced[LegFailure | None]:
-        mailbox = Mailbox()
-        for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
-            if index:
-                yield
-            vm, path = self.vms[rollup], f"legs[{index}]"
-            nonce, balance, _ = read_account(vm.state, transaction.sender)
-            if nonce != transaction.nonce:  # The code of a delegated sender has created a contract.
-                return LegFailure(rollup, "NONCE", path, f"nonce {transaction.nonce}", f"nonce {nonce}")
-            if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
-                return LegFailure(rollup, "INSUFFICIENT", path, "success", _describe_funds(transaction, balance, cost))
-            if mailbox.open:
-                vm.inputs.messages[transaction.hash] = dict(mailbox.open)
-            environment, messages = vm.get_environment(self.evm_block), mailbox.make_transient_storage()
-            execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
-            executions.append(execution)
-            if execution.error == REVERTED:
-                return LegFailure(rollup, "REVERT", path, "success", _describe_output(execution.output))
-            if execution.error is not None:
-                return LegFailure(rollup, "HALT", path, "success", execution.error)
-            remote_logs = (log for _, logs in execution.remote_logs for log in logs)
-            if problem := mailbox.apply_logs(index, (*execution.logs, *remote_logs)):
-                return LegFailure(rollup, problem[0], path, "success", problem[1])
-        for leg, _ in mailbox.open.values():
-            return LegFailure(
-                bundle.rollups[leg], "UNTAKEN_MESSAGE", f"legs[{leg}]", "a later leg takes it", "none did"
-            )
-        return None
 
     def _find_outcome(self, failure: LegFailure | None, growth: Mapping[RollupId, Growth]) -> BundleOutcome:
         no_reason = None if failure is None else f"{self.config.names[failure.rollup]}:{failure.reason}"
@@ -282,7 +283,7 @@ def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction])
         return None
     code, _, path = verdict.reason.partition("@")
     if code == "REVERT":
-        actual = _describe_output(b"".join(receipt.revert_data for receipt in receipts))  # Only one leg has any.
+        actual = describe_output(b"".join(receipt.revert_data for receipt in receipts))  # Only one leg has any.
     else:
         actual = _SUMMARIES.get(code, code.lower().replace("_", " "))
     return LegFailure(verdict.rollup, code, path, "success", actual)
@@ -290,22 +291,3 @@ def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction])
 
 def _measure_growth(checkpoints: Mapping[EvmVM, int]) -> dict[RollupId, Growth]:
     return {vm.rollup.id: measure_growth(vm, checkpoint) for vm, checkpoint in checkpoints.items()}
-
-
-def _make_receipt(
-    bundle: EvmBundle, transaction: Transaction, execution: Execution | None, is_committed: bool, gas: int
-) -> IncludedTransaction:
-    logs = execution.logs if execution and is_committed else ()
-    revert_data = execution.output[:MAX_REVERT_DATA_BYTES] if execution and execution.error == REVERTED else b""
-    return IncludedTransaction(transaction.raw, transaction.sender, bundle.id, is_committed, gas, logs, revert_data)
-
-
-def _describe_funds(transaction: Transaction, balance: int, cost: int) -> str:
-    return (
-        f"insufficient funds for gas * price + value: address 0x{transaction.sender.hex()} have {balance} want {cost}"
-    )
-
-
-def _describe_output(output: bytes) -> str:
-    description = describe_revert(output)
-    return f"{description}: custom error 0x{output[:132].hex()}" if description == REVERTED and output else description

@@ -10,7 +10,7 @@ A participant is a bundle's state on one rollup.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -51,8 +51,14 @@ class ExecutionConfig:
     """The settlement contract's number for epoch 0 (U5)."""
     is_development: bool = False
     """Whether the EVM rollups follow the rules of a development network (A43)."""
+    gas_parameters: Mapping[RollupId, Parameters] = field(default_factory=dict)
+    """The parameters of each rollup that has a gas rate of its own (A36)."""
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
+
+    def get_gas_parameters(self, budget: RollupId) -> Parameters:
+        """Return the parameters that govern a gas budget (A34)."""
+        return self.gas_parameters.get(budget, self.parameters)
 
 
 class BundleOutcome(NamedTuple):
@@ -86,8 +92,18 @@ def find_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutc
     """Apply the commit rule to the verdicts so far. If several reasons to abort apply, the first wins (A41)."""
     rejecting = find_rejecting(item)
     no_reason = None if rejecting is None else f"{names[rejecting.rollup]}:{rejecting.reason}"
-    is_waiting = item.get_pending_dep() is not None or bool(_list_missing_verdicts(item))
+    if item.needs_no_verdict:
+        is_waiting = not item.is_ready
+    else:
+        is_waiting = item.get_pending_dep() is not None or any(
+            each.verdict is None for each in item.participants.values()
+        )
     return apply_commit_rule(no_reason, item.get_failed_dep(), is_waiting)
+
+
+def is_ready_for_evm(item: PendingItem) -> bool:
+    """Return whether an undecided bundle lacks only the verdicts of embedded EVM rollups (A48)."""
+    return item.is_mixed and item.get_pending_dep() is None and not _list_missing_verdicts(item)
 
 
 def find_rejecting(item: PendingItem) -> Participant | None:
@@ -116,7 +132,8 @@ def list_rollups_to_suspend(item: PendingItem, height: Height, grace_heights: in
 
 
 def _list_missing_verdicts(item: PendingItem) -> list[Participant]:
-    return [participant for participant in item.participants.values() if participant.verdict is None]
+    """Leave out the embedded EVM rollups, which are never late because they are asked last."""
+    return [each for each in item.participants.values() if each.verdict is None and not each.runs_last]
 
 
 def make_verdicts(item: PendingItem) -> tuple[RollupVerdict, ...]:

@@ -51,6 +51,7 @@ class Participant:
         "position",
         "reason",
         "rollup",
+        "runs_last",
         "unlinked_ancestors",
         "unresolved_ancestors",
         "verdict",
@@ -60,6 +61,8 @@ class Participant:
         self.item = item
         self.rollup = rollup
         self.is_external = is_external
+        self.runs_last = False
+        """Whether the rollup is an embedded EVM rollup, whose legs run once all other verdicts are YES (A48)."""
         self.access = access
         self.position = item.position
         self.horizon: Height = 0
@@ -85,6 +88,11 @@ class Participant:
         """The bytes that the latest local run added to the rollup's state (A28)."""
         self.failure: LegFailure | None = None
         """The details of a NO verdict, if this node executes the rollup."""
+
+    @property
+    def runs_operations(self) -> bool:
+        """Whether every node runs the legs here as soon as the ancestors are resolved."""
+        return not self.is_external and not self.runs_last
 
     def record_verdict(self, evaluation: Evaluation) -> None:
         """Set the verdict from a local run."""
@@ -126,7 +134,7 @@ class Participant:
     @property
     def waits_elsewhere(self) -> bool:
         """Whether something other than this rollup's own executors can keep the item pending here (A25)."""
-        return not self.is_external or self.item.has_deps or self.find_partner() is not None
+        return not self.is_external or self.item.has_deps or self.item.is_mixed or self.find_partner() is not None
 
     def make_record(self) -> ParticipantRecord:
         """Return an immutable record of the current state."""
@@ -156,8 +164,10 @@ class PendingItem:
         "id",
         "is_forced",
         "is_joint",
+        "is_mixed",
         "is_queued",
         "message",
+        "needs_no_verdict",
         "outputs",
         "participants",
         "position",
@@ -200,6 +210,10 @@ class PendingItem:
         """The estimated execution cost (A3)."""
         self.is_forced = False
         """Whether the bundle arrived through the L1 (B8)."""
+        self.is_mixed = False
+        """Whether the bundle has a leg on an embedded EVM rollup (A48)."""
+        self.needs_no_verdict = False
+        """Whether the bundle commits on its one external rollup as soon as its ancestors are resolved (A36)."""
         self.is_queued = False
         """Whether the item is in the coordinator's re-evaluation queue."""
         self._record: PendingRecord | None = None
@@ -221,13 +235,13 @@ class PendingItem:
 
     @property
     def would_wait(self) -> bool:
-        """Whether a new item touches an external rollup or is contended (A3)."""
-        return self.can_time_out or self.is_contended
+        """Whether a new item waits for executors, is mixed or is contended (A3)."""
+        return self.can_time_out or self.is_mixed or self.is_contended
 
     @property
     def growth(self) -> dict[RollupId, Growth]:
         """The bytes that a commit adds to the embedded rollups, once all their verdicts are YES (A28)."""
-        return {rollup: each.growth for rollup, each in self.participants.items() if not each.is_external}
+        return {rollup: each.growth for rollup, each in self.participants.items() if each.runs_operations}
 
     def get_failed_dep(self) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any."""

@@ -23,7 +23,7 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
@@ -127,6 +127,8 @@ class RollupBacklog:
                 return PendingLimit.PARTNER_SHARE
         if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
             return PendingLimit.WORK
+        if participant.runs_last and self.work * GAS_PER_WORK >= parameters.evm_gas_burst:
+            return PendingLimit.WORK
         if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
             return PendingLimit.DEPENDENCY_EDGES
         if participant.item.excess_bytes and self.excess_bytes >= EXCESS_BYTES_PER_SLOT * max_items:
@@ -164,7 +166,7 @@ class PendingTable:
 
     def is_independent(self, bundle: Bundle) -> bool:
         """Return whether the bundle certainly has nothing to wait for. This check ignores keys to be fast."""
-        if bundle.decide_within:
+        if bundle.decide_within or bundle.declared_gas:
             return False
         if not self.items:
             return True
@@ -187,7 +189,12 @@ class PendingTable:
     def make_participant(self, item: PendingItem, rollup: RollupId) -> Participant:
         """Build the item's state on one rollup, without ancestors."""
         access = compute_access(item, rollup, self._tracers.get(rollup))
-        return Participant(item, rollup, self.rollups[rollup].is_external, access)
+        participant = Participant(item, rollup, self.rollups[rollup].is_external, access)
+        if item.bundle is not None:
+            participant.runs_last = rollup in self._config.evm_rollups
+            item.is_mixed |= participant.runs_last
+            item.needs_no_verdict = participant.is_external and not item.can_time_out
+        return participant
 
     def _add_participant(self, item: PendingItem, rollup: RollupId) -> None:
         backlog = self.rollups[rollup]
@@ -200,6 +207,8 @@ class PendingTable:
         self._find_ancestors(item)
         limit = item.context.height + self._config.blocking_heights
         self._set_horizons(item, limit)
+        if item.is_mixed:
+            item.deadline = min(item.deadline, limit)
         for rollup, participant in item.participants.items():
             for ancestor in participant.unlinked_ancestors:
                 # mutant: blocking_unbounded

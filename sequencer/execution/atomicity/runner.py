@@ -23,7 +23,6 @@ from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.primitives import RollupId
-from sequencer.vm.client import ClientVM
 from sequencer.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
 from sequencer.vm.interface import VM, BlockContext, Outputs
 
@@ -69,15 +68,19 @@ class BundleRunner:
 
         Once all embedded rollups are ready, all of them run, so that a commit can reuse the writes.
         """
-        embedded = [participant for participant in item.participants.values() if not participant.is_external]
+        embedded = [participant for participant in item.participants.values() if participant.runs_operations]
         participants = [participant for participant in embedded if participant.unresolved_ancestors == 0]
         if len(participants) < len(embedded):
             participants = [participant for participant in participants if participant.verdict is None]
         return self._run(item, bundle, participants)
 
+    def can_dry_run(self, bundle: Bundle, rollup: RollupId) -> bool:
+        """Return whether a dry run evaluates the rollup. Ethereum legs could block the node for too long."""
+        return self.is_local(rollup) and rollup not in bundle.declared_gas
+
     def run_local(self, item: PendingItem, bundle: Bundle) -> TentativeRun:
-        """Run every locally executed rollup, ignoring ancestors, and record the verdicts. Used by dry runs."""
-        participants = [participant for participant in item.participants.values() if self.is_local(participant.rollup)]
+        """Run the rollups that `can_dry_run`, ignoring ancestors, and record the verdicts."""
+        participants = [each for each in item.participants.values() if self.can_dry_run(bundle, each.rollup)]
         run = self._run(item, bundle, participants)
         for participant in participants:
             participant.record_verdict(run.evaluation)
@@ -123,7 +126,7 @@ class BundleRunner:
 
         `run` is the bundle's latest run if it has not been reverted. It is reused if it covers all embedded rollups.
         """
-        embedded = [participant for participant in item.participants.values() if not participant.is_external]
+        embedded = [participant for participant in item.participants.values() if participant.runs_operations]
         if embedded and (run is None or len(run.vms) < len(embedded)):
             if run is not None:
                 run.revert()
@@ -149,12 +152,8 @@ class BundleRunner:
     ) -> None:
         """Apply the legs of an external rollup, or freeze it if the result differs from the certificate (A12)."""
         rollup = participant.rollup
-        if isinstance(vm := self._vms[rollup], ClientVM):
-            certificate = self._auditors[rollup].get_certificate(item.id, participant.final_assumption or ZERO_DIGEST)
-            if vm.append_certified(bundle, item.context, certificate):
-                return
         run = self._run(item, bundle, (participant,))
-        if not self._check_verdict(bundle, participant, run, is_committed=True):
+        if not item.needs_no_verdict and not self._check_verdict(bundle, participant, run, is_committed=True):
             run.revert()
             # mutant: diverged_rollup_not_frozen
             self.frozen.add(rollup)

@@ -24,6 +24,8 @@ def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, he
     One rollup's outputs can unblock another's legs, so this repeats until no new certificate applies. It returns the
     last run of the embedded rollups, if any, which the caller must commit or revert.
     """
+    if item.needs_no_verdict:
+        return None
     run: TentativeRun | None = None
     while True:
         if _should_run_embedded(item):
@@ -43,7 +45,7 @@ def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, he
 def _should_run_embedded(item: PendingItem) -> bool:
     """Return whether an embedded verdict is due and the bundle has made progress since its last run."""
     is_due = any(
-        _is_verdict_due(participant) and not participant.is_external for participant in item.participants.values()
+        _is_verdict_due(participant) and participant.runs_operations for participant in item.participants.values()
     )
     return is_due and item.progress_at_last_run != _get_progress(item)
 

@@ -25,7 +25,6 @@ from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import (
-    GAS_PER_WORK,
     CertifiedSegment,
     CheckedItem,
     ClientItem,
@@ -38,7 +37,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.execution import GAS_PER_SLICE, Sliced
+from sequencer.vm.evm.execution import WORK_PER_SLICE, Sliced
 from sequencer.vm.interface import VM, BlockContext
 
 WORK_PER_FLUSH = 512
@@ -49,8 +48,6 @@ OUTCOMES_PER_WORK = 16
 """The number of outcomes that a step hashes per unit of its budget."""
 CLAIMS_PER_WORK = 32
 """The number of state entries or claims that a closing block processes per unit of a step's budget."""
-WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
-"""The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
 
 
 class BlockRun:
@@ -156,6 +153,7 @@ class BlockRun:
         """
         if self._coordinator.has_queued_items:
             work = self._coordinator.process_queue(max_work)
+            self.has_run_evm |= self._coordinator.paused is not None
         elif not self.has_all_items:
             work = self._apply_items(max_work)
         elif self._coordinator.time_out_next():
@@ -164,7 +162,7 @@ class BlockRun:
             work, self._is_executed = 0, True
         self._unflushed_work += work
         is_flush_due = self._unflushed_work >= WORK_PER_FLUSH or (self._is_executed and self._unflushed_work)
-        if is_flush_due and self._paused is None:
+        if is_flush_due and self._paused is None and self._coordinator.paused is None:
             self.leaves.flush(self._coordinator.decided)
             self._unflushed_work, self._due_flushes = 0, [SYSTEM_NAMESPACE, *self.vms]
         return work

@@ -167,7 +167,8 @@ def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:
     decided = {leaf.bundle_id for leaf in block.outcomes} if block.evm_blocks else set()
     for sealed in reversed(block.evm_blocks):
         is_decided = decided.issuperset(each.item_id for each in sealed.transactions)
-        if roots.get(sealed.rollup) != sealed.hash or not sealed.matches_header() or not is_decided:
+        is_certified = sealed.is_external or roots.get(sealed.rollup) == sealed.hash
+        if not is_certified or not sealed.matches_header() or not is_decided:
             return False
         roots[sealed.rollup] = sealed.header.parent_hash
     return True

@@ -60,6 +60,7 @@ from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.definition import VMDefinition
+from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.interface import VM, BlockContext
 from sequencer.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
 
@@ -86,6 +87,7 @@ def make_execution_config(
         frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
         0 if genesis.l1 is None else genesis.l1.first_epoch,
         genesis.is_development,
+        {each.id: each.apply_gas_rate(genesis.parameters) for each in genesis.rollups if each.gas_per_second},
     )
 
 
@@ -336,6 +338,7 @@ class ExecutionEngine(ExecutedState):
             elif version.states[rollup].root != self._latest.states[rollup].root:
                 # A test control has intervened.
                 self.evm_histories[rollup] = EvmHistory(version.states[rollup], run.header.height)
+        sealed += self._record_external_blocks(run)
         for rollup, entry in version.local_entries.items():
             self._auditors[rollup].on_executed(run.header.height, entry)
         is_checkpoint = is_checkpoint_block(
@@ -365,6 +368,13 @@ class ExecutionEngine(ExecutedState):
             sealed,
             tuple([each.item_bytes for each in run.plaintexts]),
         )
+
+    def _record_external_blocks(self, run: BlockRun) -> tuple[EvmBlock, ...]:
+        """Return the blocks that this executor has sealed, after adding them to its rollup's history (A47)."""
+        sealed = [each for vm in run.vms.values() if isinstance(vm, ExternalEvmVM) for each in vm.sealed]
+        for block, state, inputs in sealed:
+            self.evm_histories[block.rollup].append(state, inputs, run.header.height)
+        return tuple(each.block for each in sealed)
 
     def _make_version(self, run: BlockRun, sealed: Sequence[EvmBlock]) -> StateVersion:
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""

@@ -35,7 +35,6 @@ from sequencer.protocol.items import fees
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.evm_bundle import (
-    ENCRYPTED_BUDGET,
     EVM_ACCOUNT_BYTES,
     BudgetId,
     EvmBundle,
@@ -46,6 +45,8 @@ from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.external import ExternalEvmVM
+from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 
 
@@ -72,7 +73,9 @@ class ExecutedState:
         self._explanations = ExplanationTable()
         self._admission_runner: EvmRunner | None = None
         self.evm_histories = {
-            rollup: EvmHistory(version.states[rollup], self.height, self.height > 0) for rollup in config.evm_rollups
+            rollup: EvmHistory(state, self.height, self.height > 0)
+            for rollup, state in version.states.items()
+            if rollup != SYSTEM_NAMESPACE and isinstance(config.vm_factories[rollup](state), EvmVM | ExternalEvmVM)
         }
         """The recent states of each embedded EVM rollup."""
 
@@ -246,15 +249,16 @@ class ExecutedState:
 
     def get_available_gas(self, budget: BudgetId) -> int:
         """Return the gas that a mempool may pass on after the latest block. It is 0 while mining is off (A34, A44)."""
-        if self._config.is_development and budget != ENCRYPTED_BUDGET:  # `evm_mine` cannot see encrypted bundles.
+        if self._config.is_development and budget in self._config.evm_rollups:
             settings = read_settings(self.get_system_value)
             if not settings.is_automatic and settings.release_height != self.height:
                 return 0
-        return gas_budget.get_available_gas(self._get_system_amount, budget, self.time_ms, self._config.parameters)
+        parameters = self._config.get_gas_parameters(budget)
+        return gas_budget.get_available_gas(self._get_system_amount, budget, self.time_ms, parameters)
 
     def get_base_fee(self, budget: BudgetId) -> int:
-        """Return the base fee of a rollup's next block in wei. Encrypted bundles show no fee, so theirs is 0."""
-        if budget == ENCRYPTED_BUDGET:
+        """Return the base fee of a rollup's next block in wei. It is 0 for the budgets of wrappers and plaintexts."""
+        if budget not in self._config.evm_rollups:
             return 0
         return compute_next_base_fee(read_head(self._latest.states[budget]), self._config.parameters)
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_stakes
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
@@ -37,8 +37,9 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
     system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
     system.update(make_genesis_stakes(genesis) + make_genesis_reserves(genesis))
     states = {namespace: build_tree(each.items()) for namespace, each in sorted(entries.items())}
-    for rollup in genesis.item_rules.evm_rollups.values():
-        states[rollup] = seal_genesis(states[rollup], genesis.get_rollup(rollup), genesis)
+    for rollup in genesis.rollups:
+        if rollup.vm == EVM_VM:
+            states[rollup.id] = seal_genesis(states[rollup.id], rollup, genesis)
     return states
 
 

@@ -24,8 +24,8 @@ from sequencer.node.rpc.eth.objects import format_transaction
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.items.legacy_wrapper import check_wrapped_transactions
 from sequencer.protocol.items.outcome import Rejection, Status
-from sequencer.protocol.items.wrapper import check_wrapped_transactions
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 

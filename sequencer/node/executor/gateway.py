@@ -23,8 +23,8 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.legacy_wrapper import make_wrapper_legs
 from sequencer.protocol.items.outcome import Reason, Status
-from sequencer.protocol.items.wrapper import make_wrapper_legs
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.replica import Replica
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS

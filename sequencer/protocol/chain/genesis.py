@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Annotated, NamedTuple, TypeAlias, TypeVar
 
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from sequencer.protocol.chain.block import BlockHeader, make_genesis_header
 from sequencer.protocol.chain.l1 import L1Config
@@ -55,9 +55,11 @@ MIN_DECISION_HEIGHTS = 5
 DATA_VM = "data"
 """The VM of a data rollup, which orders opaque entries without executing them (A22)."""
 EVM_VM = "evm"
-"""The VM of an embedded rollup that executes Ethereum transactions."""
-ANVIL_VM = "anvil"
+"""The VM that executes Ethereum transactions in this program, on validators or on executors."""
+CLIENT_VM = "client"
 """The VM of an external rollup whose executors run an Ethereum client."""
+MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
+"""The range of an external Ethereum rollup's gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
 MAX_CALL_GROUP = 255
 MAX_CHAIN_ID = 2**53 - 1
 """JavaScript tools represent chain ids as numbers."""
@@ -140,7 +142,7 @@ class LegFormat(enum.Enum):
     """Opaque entries, which nobody executes."""
 
 
-_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, ANVIL_VM: LegFormat.ETHEREUM}
+_LEG_FORMATS = {DATA_VM: LegFormat.DATA, EVM_VM: LegFormat.ETHEREUM, CLIENT_VM: LegFormat.ETHEREUM}
 
 
 class Plugin(WireStruct, frozen=True):
@@ -171,6 +173,8 @@ class Rollup(WireStruct, frozen=True):
     """The size in bytes at which the rollup's state stops growing (A28). It has no effect on an external rollup."""
     call_group: Annotated[int, Meta(ge=0, le=MAX_CALL_GROUP)] = 0
     """Embedded EVM rollups with the same positive number can call each other's contracts (A45)."""
+    gas_per_second: Annotated[int, Meta(ge=0, le=MAX_GAS_PER_SECOND)] = 0
+    """The gas that wrappers may declare per second on an external Ethereum rollup, and 0 for any other (A36)."""
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -179,10 +183,13 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
         if self.vm == DATA_VM and self.executors:
             raise DecodeError("executors", "must be empty for a data rollup, which has nothing to execute")
-        if bool(self.chain_id) != (self.vm in (EVM_VM, ANVIL_VM)):
-            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {ANVIL_VM}, and 0 for others")
-        if self.chain_id and bool(self.executors) != (self.vm == ANVIL_VM):
-            raise DecodeError("executors", f"must be empty for the VM {EVM_VM} and non-empty for {ANVIL_VM}")
+        if bool(self.chain_id) != (self.vm in (EVM_VM, CLIENT_VM)):
+            raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {CLIENT_VM}, and 0 for others")
+        if self.vm == CLIENT_VM and not self.executors:
+            raise DecodeError("executors", f"must be non-empty for the VM {CLIENT_VM}, which validators cannot run")
+        if self.gas_per_second < MIN_GAS_PER_SECOND if self.is_external_ethereum else self.gas_per_second:
+            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum rollup, and 0 for others"
+            raise DecodeError("gas_per_second", detail)
         if self.call_group and not self.is_embedded_evm:
             raise DecodeError("call_group", "must be 0 for any rollup but an embedded EVM rollup")
         _check_ascending("state", [key for key, _ in self.state])
@@ -203,9 +210,21 @@ class Rollup(WireStruct, frozen=True):
         return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EMBEDDED
 
     @property
+    def is_external_ethereum(self) -> bool:
+        """Whether only the rollup's executors execute its Ethereum transactions."""
+        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
+
+    @property
     def has_execution_client(self) -> bool:
         """Whether the rollup's executors run its Ethereum transactions in another program."""
-        return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
+        return self.vm == CLIENT_VM
+
+    def apply_gas_rate(self, parameters: Parameters) -> Parameters:
+        """Return the parameters that govern this rollup's gas budget and base fee (A34, A36, A42)."""
+        if not self.gas_per_second:
+            return parameters
+        rate = self.gas_per_second
+        return structs.replace(parameters, evm_gas_per_second=rate, evm_gas_burst=2 * rate)
 
     @property
     def executor_set(self) -> ExecutorSet:
@@ -260,10 +279,12 @@ class ItemRules:
     evm_rollups: Mapping[int, RollupId] = field(default_factory=dict)
     """The embedded EVM rollups by chain id."""
     client_rollups: Mapping[int, RollupId] = field(default_factory=dict)
-    """The external rollups that an execution client runs, by chain id (A36)."""
+    """The external rollups that an execution client runs, by chain id (A37)."""
     l1: L1Config | None = None
     max_item_gas: int = Parameters().evm_max_item_gas
     is_development: bool = False
+    chain_ids: Mapping[RollupId, int] = field(default_factory=dict)
+    """The chain id of every Ethereum rollup, whoever executes it."""
 
     @property
     def allows_state_edits(self) -> bool:
@@ -370,6 +391,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.l1,
             self.parameters.evm_max_item_gas,
             self.is_development,
+            {rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
         )
 
     @property

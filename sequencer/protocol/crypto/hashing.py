@@ -21,6 +21,7 @@ class Tag(bytes, enum.Enum):
     BATCH_PAYLOAD = b"ssq-bpay"
     BUNDLE = b"ssq-bndl"
     LEG = b"ssq-leg0"
+    OTHER_LEGS = b"ssq-legs"
     ITEM = b"ssq-item"
     COMMITMENT = b"ssq-cmmt"
     VALIDATORS = b"ssq-vals"

@@ -102,11 +102,13 @@ class IncludedTransaction(WireStruct, frozen=True):
 
 
 class EvmBlock(WireStruct, frozen=True):
-    """A sealed block of an embedded EVM rollup."""
+    """A sealed block of an EVM rollup."""
 
     rollup: U32
     encoded_header: bytes
     transactions: tuple[IncludedTransaction, ...]
+    is_external: bool = False
+    """Whether only the rollup's executors have the block, so that no commitment covers it (A47)."""
 
     @property
     def header(self) -> Header:

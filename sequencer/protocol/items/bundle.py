@@ -70,11 +70,17 @@ DECRYPT = "decrypt"
 """The system operation decrypt(gas), which marks an encrypted bundle (H4)."""
 CIPHERTEXT_BYTES_PER_WORK = 128
 
+TRANSACT = "transact"
+"""The operation transact(gas), which marks a leg whose entries are Ethereum transactions and messages (A36)."""
+GAS_PER_WORK = 8_000
+"""Hostile code takes about 0.5 ms for this much gas, which is somewhat longer than a built-in transfer takes."""
+
 WITHDRAW = "withdraw"
 """The operation withdraw(payee, amount), which moves ether to the L1 (B6)."""
 SEND = "send"
 """The operation that creates a cross-rollup message (A19)."""
 
+_NO_GAS: Mapping[RollupId, int] = {}
 _LEG_TAG, _BUNDLE_TAG = bytes(Tag.LEG), bytes(Tag.BUNDLE)
 _NAME = re.compile(r"\A[a-z][a-z0-9_]{0,31}\Z")
 
@@ -231,6 +237,14 @@ class Leg(WireStruct, frozen=True, dict=True):
         """The hash that represents the leg in the bundle id and under the batch root."""
         return sha256(_LEG_TAG + encode(self)).digest()
 
+    @property
+    def gas(self) -> int:
+        """The gas that an Ethereum leg declares, and 0 for any other leg (A36)."""
+        match self.operations if self.entries else ():
+            case (Operation(name, (int(gas),)),) if name == TRANSACT:
+                return gas
+        return 0
+
     @cached_property
     def access_modes(self) -> Mapping[str, AccessMode] | None:
         """`access` as a mapping."""
@@ -269,7 +283,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
     valid_until: Height
     """The last height at which the bundle may be included."""
     decide_within: Annotated[int, Meta(ge=0, le=MAX_DECIDE_WITHIN)]
-    """The number of blocks to wait for external executors before aborting, or 0 if no rollup is external (A3)."""
+    """The number of blocks to wait for external executors before aborting, or 0 if none must respond (A21)."""
     deps: Annotated[tuple[Digest, ...], Meta(max_length=MAX_DEPS)]
     """The ids of earlier bundles that must have committed (A16)."""
     legs: Annotated[tuple[Leg, ...], Meta(min_length=1, max_length=MAX_LEGS)]
@@ -296,6 +310,15 @@ class Bundle(WireStruct, frozen=True, dict=True):
     def rollups(self) -> tuple[RollupId, ...]:
         """The distinct rollups of the legs in ascending order."""
         return tuple(sorted({leg.rollup for leg in self.legs}))
+
+    @cached_property
+    def declared_gas(self) -> Mapping[RollupId, int]:
+        """The gas of the Ethereum legs on each rollup. It is empty unless the bundle is a wrapper (A36)."""
+        totals = _NO_GAS
+        for leg in self.legs:
+            if leg.entries and (gas := leg.gas):
+                totals = {**totals, leg.rollup: totals.get(leg.rollup, 0) + gas}
+        return totals
 
     @property
     def is_system(self) -> bool:
@@ -400,6 +423,8 @@ class Bundle(WireStruct, frozen=True, dict=True):
         work = 1 + (4 * steps + lookups) // 16
         if self.legs[0].entries and self.is_encrypted:
             work += sum(map(len, self.legs[0].entries)) // CIPHERTEXT_BYTES_PER_WORK
+        if self.declared_gas:
+            work += sum(self.declared_gas.values()) // GAS_PER_WORK
         return work
 
     @property

@@ -12,10 +12,12 @@ from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import ExecutorSet, ItemRules
 from sequencer.protocol.items.bundle import (
+    TRANSACT,
     Argument,
     Bundle,
     BundleHeader,
     HeightWindow,
+    Leg,
     Operation,
     OutputReference,
     TimeWindow,
@@ -23,7 +25,7 @@ from sequencer.protocol.items.bundle import (
 from sequencer.protocol.items.control import check_control
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.items.wrapper import unwrap_transactions
+from sequencer.protocol.items.wrapper import check_wrapper
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 BURN = "burn"
@@ -52,16 +54,13 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
     if bundle.is_control:
         return _check_system_item(bundle) or check_control(bundle, rules)
-    if rules.client_rollups and any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
-        transactions = unwrap_transactions(bundle, rules)
-        return transactions if isinstance(transactions, Rejection) else _check_external(bundle, rules)
     for index, leg in enumerate(bundle.legs):
-        if leg.rollup in rules.evm_rollups.values():
-            detail = f"rollup {leg.rollup} is an EVM rollup; send it Ethereum transactions with seq_sendRawBundle"
-            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", detail)
-        if leg.entries and leg.rollup not in rules.data_rollups:
-            detail = f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
-            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].entries", detail)
+        if (leg.entries or leg.rollup in rules.chain_ids) and (detail := _check_leg_format(leg, rules)):
+            return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].{detail[0]}", detail[1])
+    if bundle.declared_gas:
+        wrapper = check_wrapper(bundle, rules)
+        if isinstance(wrapper, Rejection) or wrapper.is_plain:
+            return wrapper if isinstance(wrapper, Rejection) else None
     if SYSTEM_NAMESPACE in bundle.rollups:
         return _check_system_item(bundle) or _check_references(bundle)
     if rules.embedded_rollups.issuperset(bundle.rollups):
@@ -76,6 +75,18 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         or _check_cycles(bundle, rules.executor_sets)
         or _check_access(bundle, rules)
     )
+
+
+def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
+    """Return a field and what is wrong with it, if the leg does not have the format of its rollup."""
+    if leg.rollup in rules.chain_ids:
+        remedy = "send it Ethereum transactions with seq_sendRawBundle"
+        return None if leg.gas else ("rollup", f"rollup {leg.rollup} is an EVM rollup; {remedy}")
+    if leg.gas:
+        return "rollup", f"rollup {leg.rollup} is not an Ethereum rollup; remove the operation {TRANSACT}"
+    if leg.rollup not in rules.data_rollups:
+        return "entries", f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
+    return None
 
 
 def _check_system_item(bundle: Bundle) -> Rejection | None:
@@ -144,9 +155,11 @@ def _check_references(bundle: Bundle) -> Rejection | None:
     for leg_index, leg in enumerate(bundle.legs):
         for op_index, operation in enumerate(leg.operations):
             for arg_index, argument in enumerate(operation.arguments):
-                if isinstance(argument, OutputReference) and argument.leg >= leg_index:
+                if isinstance(argument, OutputReference) and (
+                    argument.leg >= leg_index or bundle.legs[argument.leg].gas
+                ):
                     path = f"item.body.legs[{leg_index}].operations[{op_index}].arguments[{arg_index}]"
-                    return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg")
+                    return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg of operations")
     return None
 
 

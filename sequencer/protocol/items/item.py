@@ -19,7 +19,7 @@ from msgspec import Meta, field
 
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.staking import Registration
-from sequencer.protocol.codec import WireStruct, cached_property, decode, encode
+from sequencer.protocol.codec import U64_MAX, WireStruct, cached_property, decode, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import DecodeError
@@ -33,7 +33,7 @@ from sequencer.protocol.items.attestation import (
     attestation_from_fields,
     compute_attestation_signing_bytes,
 )
-from sequencer.protocol.items.bundle import ACCUSE, SET_KEYS, Bundle, BundleHeader
+from sequencer.protocol.items.bundle import ACCUSE, GAS_PER_WORK, SET_KEYS, Bundle, BundleHeader
 from sequencer.protocol.items.bundle_checks import check_bundle
 from sequencer.protocol.items.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, get_declared_gas
@@ -69,8 +69,6 @@ class ItemKind(enum.IntEnum):
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
 """The kinds that have leg leaves and an outcome."""
-GAS_PER_WORK = 8_000
-"""Hostile code takes about 0.5 ms for this much gas, which is somewhat longer than a built-in transfer takes."""
 INVALID_ITEM_KIND = 0
 """The kind under which a block lists an item that fails the stateless checks."""
 SYSTEM_ITEM_KIND = 6
@@ -121,7 +119,9 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
 
     @property
     def demands(self) -> tuple[GasDemand, ...]:
-        """The gas that an encrypted bundle declares for its plaintext. Any other bundle of operations needs none."""
+        """The gas that a wrapper declares for its legs, or an encrypted bundle for its plaintext."""
+        if declared := self.bundle.declared_gas:  # Its fees are not compared with the base fee before its legs run.
+            return tuple(GasDemand(rollup, gas, max_fee=U64_MAX) for rollup, gas in declared.items())
         gas = get_declared_gas(self.bundle) if self.bundle.is_encrypted else 0
         return (GasDemand(ENCRYPTED_BUDGET, gas),) if gas else ()
 
@@ -358,6 +358,12 @@ def check_forced_item(item: bytes, rules: ItemRules, verifier: Verifier) -> Clie
     checked = check_item(item, rules, verifier)
     if isinstance(checked, EvmBundle) and checked.gas > inbox.MAX_FORCED_GAS:
         return Rejection(Reason.OVERSIZE, "item.transactions", f"must have at most {inbox.MAX_FORCED_GAS} gas in total")
+    if isinstance(checked, SignedBundle) and (declared := checked.bundle.declared_gas):
+        if sum(declared.values()) > inbox.MAX_FORCED_GAS:
+            return Rejection(Reason.OVERSIZE, "item.body.legs", f"must declare at most {inbox.MAX_FORCED_GAS} gas")
+        if not rules.embedded_rollups.isdisjoint(declared):
+            detail = "must not mix an embedded EVM rollup with others to be forced; force its transactions alone"
+            return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
     if isinstance(checked, SignedBundle) and checked.bundle.is_encrypted:
         return Rejection(Reason.UNKNOWN_KIND, "item.body", "must not be encrypted to be forced; force its plaintext")
     assert isinstance(checked, ClientItem | Rejection)
@@ -373,9 +379,9 @@ def check_plaintext(item: bytes, encrypted: Bundle, rules: ItemRules, verifier: 
         return Rejection(Reason.OVERSIZE, "item.transactions", "must not have more gas than the encrypted bundle")
     if isinstance(checked, SignedBundle):
         bundle = checked.bundle
-        # An execution client would accept the revealed transactions from anyone.
-        if bundle.is_system or any(rollup in bundle.rollups for rollup in rules.client_rollups.values()):
-            detail = "must not address the system or an execution client to be encrypted"
+        # After an abort, anyone could put the revealed transactions of a wrapper into another one.
+        if bundle.is_system or bundle.declared_gas:
+            detail = "must not address the system or hold Ethereum transactions in a wrapper to be encrypted"
             return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
         # mutant: plaintext_binding_unchecked
         if checked.nonces != (((encrypted.payer, encrypted.channel), encrypted.sequence),):

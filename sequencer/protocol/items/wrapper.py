@@ -1,79 +1,253 @@
-"""Bundles of Ethereum transactions for rollups that an execution client runs, and their stateless checks (A36).
+"""Bundles that carry Ethereum transactions beside a payer, and their stateless checks (A36).
 
-Validators cannot see these rollups' nonces or balances. The transactions therefore travel in an ordinary `Bundle`, the
-wrapper, whose payer is usually a gateway. Each leg has one transaction as its only entry.
+Validators cannot see the nonces and balances of an external rollup, and a bundle of kind 7 has no room for other legs.
+In both cases the transactions travel in a *wrapper*, which is an ordinary `Bundle`. Each of its *Ethereum legs* has
+the operation `transact(gas)`, and one transaction followed by the messages that it sends as entries.
+
+A *plain wrapper* instead has one leg with many independent transactions, and commits without a verdict. A *mixed
+bundle* is a wrapper with a leg on an embedded EVM rollup.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
+from typing import NamedTuple
 
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.ethereum.transaction import Fork, InvalidTransactionError, decode_transaction
-from sequencer.protocol.items.bundle import Bundle, Leg, TimeWindow
-from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, check_binding, make_evm_bundle
+from sequencer.protocol.codec import U64_MAX, decode, encode
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAX_MESSAGES, Message
+from sequencer.protocol.ethereum.transaction import (
+    SET_CODE,
+    Fork,
+    InvalidTransactionError,
+    Transaction,
+    get_address,
+    parse_transaction,
+    recover_authorities,
+    recover_sender,
+)
+from sequencer.protocol.items.bundle import TRANSACT, Bundle, Leg, Operation, TimeWindow
+from sequencer.protocol.items.evm_bundle import PLAINTEXT_MARKER_ADDRESS
+from sequencer.protocol.items.inbox import FORCED_ONLY_ADDRESS
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Address, Digest, RollupId
+from sequencer.protocol.primitives import Address, RollupId
 
-BLOCK_OUTPUTS = tuple(f"block_{index}" for index in range(8))
-"""The outputs in which a YES carries the block hash and then the state root, as big-endian 64-bit words (A38)."""
+MAX_WRAPPER_GAS = 8_000_000
+"""Limit on the gas that one wrapper declares. It fits in every block of an execution client."""
 MAX_VALID_UNTIL = U64_MAX // 1_000 - 1
+COURIER_KEY = keccak(b"sequencer courier")
+"""A private key that is public, so that all executors sign identical deliveries to an execution client (A38)."""
+COURIER = get_address(COURIER_KEY)
 
 
-def make_wrapper_legs(bundle: EvmBundle, signer: Address) -> tuple[Leg, ...]:
-    """Return the legs of the wrapper. `bundle.terms.valid_until` must be at most `MAX_VALID_UNTIL`."""
-    conditions = () if bundle.is_plain else (TimeWindow(0, bundle.terms.valid_until * 1_000 + 999),)
-    legs = zip(bundle.rollups, bundle.transactions, strict=True)
-    return tuple(Leg(rollup, signer, conditions, (), None, (transaction.raw,)) for rollup, transaction in legs)
+class EthereumLeg(NamedTuple):
+    """One transaction of a wrapper."""
+
+    position: int
+    """The index of its leg in the bundle."""
+    rollup: RollupId
+    transaction: Transaction
+    messages: tuple[Message, ...] = ()
+    """What it must send, in order."""
+
+    def list_keyed_messages(self) -> list[tuple[bytes, Message]]:
+        """Return each message with its key, which names this leg's chain whatever the payer claims."""
+        return [(each.compute_key(self.transaction.chain_id or 0), each) for each in self.messages]
 
 
-def check_wrapped_transactions(raws: Sequence[bytes], valid_until: int, rules: ItemRules) -> EvmBundle | Rejection:
-    """Check the form and binding of signed transactions (A29, A30). `valid_until` is 0 for a plain transaction."""
-    if valid_until > MAX_VALID_UNTIL:
-        return Rejection(Reason.MALFORMED, "item.body.valid_until", f"must be at most {MAX_VALID_UNTIL}")
-    transactions = []
-    for index, raw in enumerate(raws):
-        try:
-            transactions.append(decode_transaction(raw, fork=Fork.CANCUN))
-        except InvalidTransactionError as error:
-            return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
-    # The checks are those of embedded rollups, applied to the other set of chain ids.
-    client_rules = ItemRules(rules.chain_id, frozenset(), {}, 0, evm_rollups=rules.client_rollups)
-    bundle = make_evm_bundle(transactions, EvmTerms(valid_until), client_rules)
-    return bundle if isinstance(bundle, Rejection) else check_binding(bundle, rules.chain_id) or bundle
+class Wrapper(NamedTuple):
+    """The Ethereum transactions of a bundle."""
+
+    legs: tuple[EthereumLeg, ...]
+    valid_until: int
+    """The last timestamp, in seconds, at which the legs may run. It is 0 for a plain wrapper."""
+
+    @property
+    def is_plain(self) -> bool:
+        return not self.valid_until
 
 
-def unwrap_transactions(wrapper: Bundle, rules: ItemRules) -> EvmBundle | Rejection:
-    """Return the transactions of a wrapper, or a rejection unless `make_wrapper_legs` gives exactly its legs."""
-    detail = "must each hold one Ethereum transaction for an execution client; send them with seq_sendRawBundle"
-    malformed = Rejection(Reason.MALFORMED, "item.body.legs", detail)
-    if any(len(leg.entries) != 1 for leg in wrapper.legs):
-        return malformed
-    windows = [each.high_ms // 1_000 for each in wrapper.legs[0].conditions if isinstance(each, TimeWindow)]
-    bundle = check_wrapped_transactions([leg.entries[0] for leg in wrapper.legs], max(windows, default=0), rules)
-    return (
-        bundle
-        if isinstance(bundle, Rejection) or make_wrapper_legs(bundle, wrapper.payer) == wrapper.legs
-        else malformed
+def compute_delivery_gas(message: Message) -> int:
+    """Return the gas limit of the transaction that delivers a message to an execution client, which stores it."""
+    return 70_000 + 25_000 * -(-len(message.payload) // 32)
+
+
+def compute_extra(parts: Sequence[Leg | Transaction]) -> bytes:
+    """Return the `extra` of the binding, with which the transactions among a bundle's parts cover its other legs."""
+    others = [(index, part.digest) for index, part in enumerate(parts) if isinstance(part, Leg)]
+    return hash_tagged(Tag.OTHER_LEGS, encode(others)) if others else NO_EXTRA
+
+
+def make_plain_leg(rollup: RollupId, transactions: Sequence[Transaction], payer: Address) -> Leg:
+    """Return the only leg of a plain wrapper. Its bundle needs a `decide_within` of 0."""
+    operation = Operation(TRANSACT, (sum(each.gas for each in transactions),))
+    return Leg(rollup, payer, (), (operation,), None, tuple(each.raw for each in transactions))
+
+
+def make_legs(
+    parts: Sequence[Leg | Transaction],
+    messages: Mapping[int, Sequence[Message]],
+    payer: Address,
+    valid_until: int,
+    rules: ItemRules,
+) -> tuple[Leg, ...]:
+    """Return the legs of a wrapper that needs verdicts.
+
+    Args:
+        parts: The bound and signed transactions for known chains, and any other legs, in order.
+        messages: What each transaction sends, by its index in `parts`.
+        payer: The account that pays for the wrapper.
+        valid_until: That of the binding, from 1 to `MAX_VALID_UNTIL`.
+        rules: The rollups of the network.
+    """
+    rollups = {chain_id: rollup for rollup, chain_id in rules.chain_ids.items()}
+    legs, delivery_gas = [], dict[int, int]()
+    for index, part in enumerate(parts):
+        if isinstance(part, Leg):
+            legs.append(part)
+            continue
+        chain_id, sent = part.chain_id or 0, messages.get(index, ())
+        operation = Operation(TRANSACT, (part.gas + delivery_gas.pop(chain_id, 0),))
+        for message in sent:
+            if message.chain_id in rules.client_rollups:
+                delivery_gas[message.chain_id] = delivery_gas.get(message.chain_id, 0) + compute_delivery_gas(message)
+        access = () if chain_id in rules.evm_rollups else None
+        window = TimeWindow(0, 1_000 * valid_until + 999)
+        legs.append(Leg(rollups[chain_id], payer, (window,), (operation,), access, (part.raw, *map(encode, sent))))
+    return tuple(legs)
+
+
+def read_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
+    """Decode a wrapper that has passed its checks. Only the transactions on `rollups` get their signers."""
+    wrapper = _decode(bundle, None)
+    legs = (
+        leg._replace(transaction=recover_authorities(recover_sender(leg.transaction))) if leg.rollup in rollups else leg
+        for leg in wrapper.legs
     )
+    return wrapper._replace(legs=tuple(legs))
 
 
-def list_attested_outputs(bundle: Bundle, rollup: RollupId) -> Sequence[tuple[int, str]]:
-    """Return the sorted (leg, name) of the outputs that an external rollup's YES may contain (A9, A38)."""
-    for index, leg in enumerate(bundle.legs):
-        if leg.rollup == rollup and leg.entries:
-            return [(index, name) for name in BLOCK_OUTPUTS]
-    return bundle.exports.get(rollup, ())
+def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
+    """Check a bundle in which exactly the legs on Ethereum rollups declare gas, and there is such a leg."""
+    if all(rules.chain_ids.get(leg.rollup) in rules.evm_rollups for leg in bundle.legs):
+        detail = "are all on embedded EVM rollups; send their transactions with seq_sendRawBundle"
+        return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
+    if (gas := sum(bundle.declared_gas.values())) > MAX_WRAPPER_GAS:
+        detail = f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {gas}); the cap covers a whole wrapper"
+        return Rejection(Reason.OVERSIZE, "item.body.legs", detail)
+    try:
+        wrapper = _decode(bundle, rules)
+    except DecodeError as error:
+        return Rejection(Reason.MALFORMED, error.path, error.reason)
+    for leg in wrapper.legs:
+        if rejection := check_transaction_rules(leg.transaction, leg.rollup, wrapper.is_plain, rules):
+            return Rejection(rejection.reason, f"item.body.legs[{leg.position}].entries", rejection.detail)
+    if wrapper.is_plain:
+        return _check_plain(bundle, wrapper) or wrapper
+    return _check_messages(wrapper) or _check_bound(bundle, wrapper, rules) or wrapper
 
 
-def encode_block_outputs(block_hash: Digest, state_root: Digest) -> dict[str, int]:
-    """Return the `BLOCK_OUTPUTS` of a block."""
-    data = block_hash + state_root
-    return {name: int.from_bytes(data[8 * index : 8 * index + 8]) for index, name in enumerate(BLOCK_OUTPUTS)}
+def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
+    """Return the rules under which the transactions of an Ethereum rollup are decoded."""
+    return Fork.CANCUN if rules.chain_ids[rollup] in rules.client_rollups else Fork.OSAKA
 
 
-def decode_block_outputs(outputs: Mapping[str, int]) -> tuple[Digest, Digest]:
-    """Return the block hash and state root. A missing word, which only a false certificate has, counts as zero."""
-    data = b"".join(outputs.get(name, 0).to_bytes(8) for name in BLOCK_OUTPUTS)
-    return data[:32], data[32:]
+def check_transaction_rules(
+    transaction: Transaction, rollup: RollupId, is_plain: bool, rules: ItemRules
+) -> Rejection | None:
+    """Apply the checks that concern one decoded transaction of a wrapper, with its sender."""
+    path, chain_id = "transaction", rules.chain_ids[rollup]
+    if transaction.chain_id is None:
+        return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
+    if transaction.chain_id != chain_id:
+        detail = f"invalid chain id for signer: have {transaction.chain_id} want {chain_id}"
+        return Rejection(Reason.WRONG_CHAIN, path, detail)
+    if transaction.sender == COURIER:
+        return Rejection(Reason.BAD_SIGNATURE, path, "invalid sender: only executors send from the courier's account")
+    if transaction.max_fee_per_gas < MIN_BASE_FEE and chain_id not in rules.client_rollups:
+        fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {MIN_BASE_FEE}"
+        return Rejection(Reason.UNDERPRICED, path, f"max fee per gas less than block base fee: {fees}")
+    if any(address in (PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS) for address, _ in transaction.access_list):
+        return Rejection(Reason.BAD_BINDING, path, "transaction is marked as encrypted or forced; remove the marker")
+    if is_plain and get_markers(transaction):
+        detail = "transaction is a leg of a bundle; send the whole bundle with seq_sendRawBundle"
+        return Rejection(Reason.BAD_BINDING, path, detail)
+    if transaction.authorizations and not is_plain:
+        detail = "transaction type not supported in a bundle; send the EIP-7702 transaction alone first"
+        return Rejection(Reason.BAD_BINDING, path, detail)
+    return None
+
+
+def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
+    """Raise `DecodeError` if an entry is malformed. Without `rules` the bundle is trusted, and no sender is known."""
+    first = next(leg for leg in bundle.legs if leg.gas)
+    valid_until = max((each.high_ms // 1_000 for each in first.conditions if isinstance(each, TimeWindow)), default=0)
+    legs = []
+    for position, leg in enumerate(bundle.legs):
+        if not leg.gas:
+            continue
+        path, count = f"item.body.legs[{position}].entries", 1 if valid_until else len(leg.entries)
+        messages = tuple(decode(entry, Message, path) for entry in leg.entries[count:])
+        for raw in leg.entries[:count]:
+            try:
+                if rules is None:  # Cancun's limits are the wider ones.
+                    transaction = parse_transaction(raw, Fork.OSAKA if raw[0] == SET_CODE else Fork.CANCUN)
+                else:
+                    transaction = recover_sender(parse_transaction(raw, get_fork(leg.rollup, rules)))
+            except InvalidTransactionError as error:
+                raise DecodeError(path, str(error)) from None
+            legs.append(EthereumLeg(position, leg.rollup, transaction, messages))
+    return Wrapper(tuple(legs), valid_until)
+
+
+def _check_plain(bundle: Bundle, wrapper: Wrapper) -> Rejection | None:
+    expected = make_plain_leg(bundle.legs[0].rollup, [leg.transaction for leg in wrapper.legs], bundle.payer)
+    if bundle.legs != (expected,) or bundle.deps:
+        detail = "must be one leg of the payer that declares the gas of its transactions, without deps"
+        return Rejection(Reason.MALFORMED, "item.body.legs", detail)
+    if bundle.decide_within:
+        return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 in a plain wrapper")
+    return None
+
+
+def _check_messages(wrapper: Wrapper) -> Rejection | None:
+    keys: set[bytes] = set()
+    for index, leg in enumerate(wrapper.legs):
+        path = f"item.body.legs[{leg.position}].entries"
+        for key, message in leg.list_keyed_messages():
+            if key in keys or len(keys) == MAX_MESSAGES:
+                detail = f"must declare at most {MAX_MESSAGES} messages, which differ in sender, receiver or topic"
+                return Rejection(Reason.MALFORMED, path, detail)
+            if all(later.transaction.chain_id != message.chain_id for later in wrapper.legs[index + 1 :]):
+                detail = f"has a message that nobody can take; add a later leg on chain {message.chain_id}"
+                return Rejection(Reason.MALFORMED, path, detail)
+            keys.add(key)
+    return None
+
+
+def _check_bound(bundle: Bundle, wrapper: Wrapper, rules: ItemRules) -> Rejection | None:
+    parts: list[Leg | Transaction] = list(bundle.legs)
+    for leg in wrapper.legs:
+        parts[leg.position] = leg.transaction
+    messages = {leg.position: leg.messages for leg in wrapper.legs}
+    valid_until = min(wrapper.valid_until, MAX_VALID_UNTIL)
+    if make_legs(parts, messages, bundle.payer, valid_until, rules) != bundle.legs:
+        detail = "must have the payer as their signer, the time window of validUntil, and the gas that they need"
+        return Rejection(Reason.MALFORMED, "item.body.legs", detail)
+    transactions = [leg.transaction for leg in wrapper.legs]
+    binding = compute_binding(rules.chain_id, valid_until, compute_extra(parts), transactions)
+    following: dict[tuple[RollupId, bytes], int] = {}
+    for position, rollup, transaction, _ in wrapper.legs:
+        path = f"item.body.legs[{position}].entries"
+        if following.get((rollup, transaction.sender), transaction.nonce) != transaction.nonce:
+            return Rejection(Reason.BAD_BINDING, path, "must have the nonce that follows its sender's earlier leg")
+        following[rollup, transaction.sender] = transaction.nonce + 1
+        if get_markers(transaction) != [(binding,)]:
+            detail = f"transaction is not bound to this bundle; its 0xb0d1 access list entry must be 0x{binding.hex()}"
+            return Rejection(Reason.BAD_BINDING, path, detail)
+    return None

@@ -173,7 +173,8 @@ class Speculation:
         if status is Status.COMMIT:
             for rollup, run in prediction.runs.items():
                 state.vms[rollup].apply_writes(run.writes)
-        return self._make_attestation(prediction) if entry.status is Status.PENDING else None
+        needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
+        return self._make_attestation(prediction) if needs_verdict else None
 
     def _find_verdicts(self, prediction: Prediction, state: SpeculationPass) -> None:
         """Find verdicts until no progress is made, since one rollup's outputs can be another's inputs (A15)."""
@@ -236,7 +237,7 @@ class Speculation:
         if prediction.entry.status is not Status.PENDING or Verdict.NO in prediction.verdicts.values():
             return Status.ABORT
         open_rollups = [p.rollup for p in prediction.entry.participants if p.rollup not in prediction.verdicts]
-        if any(self._engine.is_suspended(rollup) for rollup in open_rollups):
+        if prediction.bundle.decide_within and any(self._engine.is_suspended(rollup) for rollup in open_rollups):
             return Status.ABORT
         # A dependency that is missing from this pass has already committed.
         deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]

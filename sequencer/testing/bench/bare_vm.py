@@ -17,7 +17,8 @@ from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.load.traffic import Traffic
 from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.evm.vm import EvmVM, make_evm_factory, seal_genesis
+from sequencer.vm.evm.factory import make_evm_factory
+from sequencer.vm.evm.vm import EvmVM, seal_genesis
 from sequencer.vm.interface import BlockContext
 
 BLOCK_TRANSACTIONS = 100

@@ -23,7 +23,7 @@ from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import ANVIL_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
@@ -33,7 +33,7 @@ from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Equals
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.wrapper import check_wrapped_transactions, make_wrapper_legs
+from sequencer.protocol.items.legacy_wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import SignedItem
@@ -83,7 +83,7 @@ class Workload:
         self._operations = {rollup.name: find_standard_operations(rollup) for rollup in self.genesis.rollups}
         self.native_rollups = [rollup for rollup in self.genesis.rollups if "set" in self._operations[rollup.name]]
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == EVM_VM]
-        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == ANVIL_VM]
+        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == CLIENT_VM]
         self.client_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         embedded = [rollup for rollup in self.native_rollups if rollup.kind is RollupKind.EMBEDDED]
@@ -133,9 +133,9 @@ class Workload:
             group, number = next(self._turns)
             vm, turn = self.groups[group][0].vm, number % ABORT_PERIOD
             encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients)
-            if ((vm != EVM_VM or encrypt) and not self._channels) or (vm in (EVM_VM, ANVIL_VM) and not self._evm_keys):
+            if ((vm != EVM_VM or encrypt) and not self._channels) or (vm in (EVM_VM, CLIENT_VM) and not self._evm_keys):
                 return
-            if vm == ANVIL_VM:
+            if vm == CLIENT_VM:
                 submission = self._sign_client(group, turn)
             else:
                 submission = (self._sign_evm if vm == EVM_VM else self._sign_native)(group, turn, encrypt)

@@ -18,7 +18,7 @@ from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
 from sequencer.protocol.chain.genesis import (
-    ANVIL_VM,
+    CLIENT_VM,
     DEVELOPMENT_TIME_MS,
     EVM_VM,
     Genesis,
@@ -147,7 +147,7 @@ def make_genesis(
 ) -> Genesis:
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
-    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == ANVIL_VM}
+    clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
     gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in clients]
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)
@@ -159,7 +159,7 @@ def make_genesis(
         parameters = replace(parameters, evm_gas_per_second=DEVNET_GAS_PER_SECOND, evm_gas_burst=DEVNET_GAS_PER_SECOND)
     else:
         # Encrypted bundles have a budget besides those of the rollups (A34).
-        budgets = 1 + sum(rollup.vm == EVM_VM for rollup in parse_rollups(config.rollups))
+        budgets = 1 + sum(rollup.vm == EVM_VM and not rollup.executors for rollup in parse_rollups(config.rollups))
         parameters = replace(parameters, evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
@@ -228,14 +228,14 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(executors)}"
             )
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
-        has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM)
+        has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM and not config.executors)
         entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether))
         if network.is_development and config.chain_id:
             entries |= make_development_contracts()
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
-        fields = config.chain_id, plugin, b"", quota, config.call_group
+        fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second
         rollups.append(Rollup(number, config.name, config.vm, kind, state, executors, *fields))
     return tuple(rollups)
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, operation, sign_bundle
@@ -14,7 +15,6 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX
 from sequencer.vm.discovery import find_standard_operations
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 _EXCESSIVE_AMOUNT = 10**18
 _GAS_LIMIT = 100_000

@@ -14,12 +14,12 @@ from sequencer.api.contracts import CREATE2_DEPLOYER
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import SignedItem, add_plaintext_marker, bind_and_sign
 from sequencer.testing.devnet.genesis.evm_genesis import FAUCET_INDEX
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 NO_EXPIRY = 2**40
 EVM_GAS = 60_000

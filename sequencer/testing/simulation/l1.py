@@ -39,7 +39,7 @@ from sequencer.protocol.primitives import Epoch
 from sequencer.testing.simulation.allocation import GenesisAllocation
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import STOP_US
-from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, USER_KEYS
+from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
@@ -133,7 +133,7 @@ class SimulatedL1(Observer):
         rng, earlier = self._rng, [decode_entry(entry) for block in self._blocks for entry in block.entries]
         chains = self._history.genesis.item_rules.evm_rollups
         # The first entries fit one segment, so all EVM users have their ether before any of them sends a transaction.
-        users = [get_address(key).rjust(32, b"\0") for key in (*USER_KEYS, FORCING_KEY) if chains and not earlier]
+        users = [get_address(key).rjust(32, b"\0") for key in (*FUNDED_KEYS, FORCING_KEY) if chains and not earlier]
         entries: list[Entry] = [
             Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
         ]

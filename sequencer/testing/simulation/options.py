@@ -14,6 +14,7 @@ from sequencer.protocol.ethereum import native
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 
@@ -180,7 +181,10 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
             if name not in BEHAVIOURS:
                 raise LocalError(f"behaviours: {name!r} is not one of {', '.join(BEHAVIOURS)}")
         for fault in self.plan or ():
-            size = self.count_nodes(2) + EXECUTOR_COUNT * CATALOGUE[fault.kind].targets_executors
+            size = (
+                self.count_nodes(2)
+                + (EXECUTOR_COUNT + len(EXTERNAL_EVM_ROLLUPS)) * CATALOGUE[fault.kind].targets_executors
+            )
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
                 raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")
             CATALOGUE[fault.kind].verify(fault)

@@ -27,7 +27,7 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
 from sequencer_spec.execution.commitment import compute_commitment
-from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import (
     attestation,
@@ -80,8 +80,8 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     return delivery
 
 
-class ReferenceInterpreter(Interpreter):
-    """The specification's interpreter, which executes every rollup with operations, including the external ones."""
+class ReferenceInterpreter(EthereumInterpreter):
+    """The specification's interpreter, which executes every rollup, including the external ones."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
         """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""

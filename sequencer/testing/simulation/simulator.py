@@ -22,7 +22,7 @@ from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.protocol.items.item import check_item, check_plaintext
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
-from sequencer.testing.simulation.allocation import ACCOUNTS, EXECUTOR_COUNT, FEE_BALANCE, GenesisAllocation
+from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.testing.simulation.byzantine.node import ByzantineNode
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, draw_behaviours
@@ -53,10 +53,10 @@ from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, Votin
 from sequencer.testing.simulation.checkers.waiting import WaitChecker
 from sequencer.testing.simulation.clients import STOP_US, Clients
 from sequencer.testing.simulation.encryption import POOR_BALANCE, EncryptingClients, make_decryption_key
-from sequencer.testing.simulation.evm.allocation import make_evm_rollups
+from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups
 from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecker
 from sequencer.testing.simulation.evm.clients import EvmClients
-from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
+from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
 from sequencer.testing.simulation.faults.fault import Fault
@@ -148,6 +148,7 @@ class Simulation:
     decryption: DecryptionChecker | None = None
     evm_clients: EvmClients | None = None
     evm_checker: EvmChecker | None = None
+    wrappers: WrapperClients | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -186,7 +187,7 @@ class Simulation:
         if self.roles.byzantine:
             self.observers.add(self.adversary)
         self._attach_checkers(scheme, allocation)
-        profile, followers = self._rng.choice(DELAY_PROFILES), EXECUTOR_COUNT * self._has_external
+        profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         environment = Environment(
             self.scheduler,
@@ -240,8 +241,7 @@ class Simulation:
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
         check = partial(check_plaintext, rules=self.genesis.item_rules, verifier=self._verifier)
-        interpreter = EvmReferenceInterpreter if self.options.has_evm(self.seed) else ReferenceInterpreter
-        reference = self.reference = interpreter(self.genesis, check)
+        reference = self.reference = ReferenceInterpreter(self.genesis, check)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:
@@ -286,12 +286,14 @@ class Simulation:
 
     def _make_execution_observers(self) -> tuple[Observer, ...]:
         """Put the checker that needs no reference interpreter first, so that its rules name a violation."""
-        if not isinstance(self.reference, EvmReferenceInterpreter):
+        if not self.options.has_evm(self.seed):
             return (self.execution,)
         rng = random.Random(f"{self.seed}/evm")
         self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
         self.evm_checker = EvmChecker(self.history)
-        return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference)
+        rng, workload = random.Random(f"{self.seed}/wrappers"), self.clients.workload
+        self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, self.evm_checker.counts)
+        return self.evm_checker, self.execution, EvmBlockChecker(self.history, self.reference), self.wrappers
 
     def _make_encryption_observers(self, scheme: SimulatedScheme, workload: Workload) -> tuple[Observer, ...]:
         rng = random.Random(f"{self.seed}/encryption")
@@ -338,6 +340,8 @@ class Simulation:
         self.clients.start(self.nodes, {node.index for node in self.correct} - self.roles.unreliable)
         if self.evm_clients is not None:
             self.evm_clients.start(self.nodes)
+        if self.wrappers is not None:
+            self.wrappers.start(self.nodes)
         if self._has_epochs:
             self.operators.start(self.roles)
         if self.genesis.l1 is not None:
@@ -467,6 +471,7 @@ def make_genesis(
     rollups = allocation.rollups
     if options.has_evm(seed):
         rollups += make_evm_rollups(is_funded=not options.has_l1(seed))
+        rollups += make_external_evm_rollups(scheme) if options.has_external(seed) else ()
         parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
     return Genesis(
         name=f"simulation {seed}",

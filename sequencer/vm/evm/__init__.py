@@ -1,1 +1,5 @@
-"""The VM of embedded EVM rollups. `engine` runs single transactions on revm, and `vm` builds blocks from them."""
+"""The VM `evm`.
+
+`engine` runs single transactions on revm, `legs` runs those of a bundle, and `vm` builds blocks from them. Validators
+use that VM directly, and executors through `external`.
+"""

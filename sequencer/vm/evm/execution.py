@@ -6,9 +6,12 @@ from collections.abc import Generator, Mapping
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
+from sequencer.protocol.items.bundle import GAS_PER_WORK
 
 GAS_PER_SLICE = 100_000
 """A running transaction pauses whenever it has consumed this much gas, which takes under 10 ms for most code."""
+WORK_PER_SLICE = GAS_PER_SLICE // GAS_PER_WORK
+"""The work of one slice of an item that can pause. Most Ethereum transactions end in their first slice."""
 
 _T = TypeVar("_T")
 Sliced: TypeAlias = Generator[None, None, _T]

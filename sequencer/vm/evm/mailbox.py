@@ -1,7 +1,7 @@
-"""Carry messages from one leg of a bundle to later legs, on behalf of the `Mailbox` contract (A35).
+"""Carry messages from one leg of a bundle to later legs, on behalf of the `Mailbox` contract (A35, A36).
 
-The contract emits `Sent(key, payload)` and `Taken(key)`. Before each leg, the node places the messages that are sent
-but not yet taken in the contract's transient storage, from which `take` reads them.
+Before each leg, the node places the messages that are sent but not yet taken in the contract's transient storage, from
+which `take` reads them. The contract's logs tell the node what the leg has sent and taken.
 """
 
 from __future__ import annotations
@@ -10,13 +10,8 @@ from collections.abc import Iterable
 
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.block_inputs import Messages
-from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, MAX_MESSAGE_BYTES, MAX_MESSAGES, read_sent, read_taken
 from sequencer.vm.evm.execution import TransientStorage
-
-MAILBOX_ADDRESS = (0xB0D2).to_bytes(20)
-MAX_MESSAGES = 16
-MAX_MESSAGE_BYTES = 4_096
-SENT_TOPIC, TAKEN_TOPIC = keccak(b"Sent(bytes32,bytes)"), keccak(b"Taken(bytes32)")
 
 
 class Mailbox:
@@ -38,17 +33,14 @@ class Mailbox:
 
     def apply_logs(self, leg: int, logs: Iterable[Log]) -> tuple[str, str] | None:
         """Record what a leg sent and took. Return a failure code and its explanation if the bundle must abort."""
-        for address, topics, data in logs:
-            if address != MAILBOX_ADDRESS or len(topics) != 2:
-                continue
-            if topics[0] == TAKEN_TOPIC:
-                self.open.pop(topics[1], None)
-            elif topics[0] == SENT_TOPIC:
-                payload = data[64 : 64 + int.from_bytes(data[32:64])]
-                self._sent += 1
-                if topics[1] in self.open:
+        for log in logs:
+            if (key := read_taken(log)) is not None:
+                self.open.pop(key, None)
+            elif (sent := read_sent(log)) is not None:
+                (key, payload), self._sent = sent, self._sent + 1
+                if key in self.open:
                     return "DUPLICATE_MESSAGE", "a message with the same sender, receiver and topic is not yet taken"
                 if self._sent > MAX_MESSAGES or len(payload) > MAX_MESSAGE_BYTES:
                     return "MESSAGE_LIMIT", f"a bundle may send {MAX_MESSAGES} messages of {MAX_MESSAGE_BYTES} bytes"
-                self.open[topics[1]] = leg, payload
+                self.open[key] = leg, payload
         return None

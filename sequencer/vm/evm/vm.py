@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TypeAlias
 
@@ -21,16 +21,16 @@ from sequencer.protocol.ethereum.block import (
 )
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.native import require_engine
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.inbox import MAX_FORCED_GAS, MAX_SEGMENT_FORCED_ITEMS
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Execution, Sliced, Tracer, TransientStorage
-from sequencer.vm.interface import BlockContext, VMFactory
+from sequencer.vm.interface import BlockContext, Outputs
 from sequencer.vm.journal_vm import JournalVM
 
 EMPTY_BLOCK_SECONDS = 2
@@ -41,12 +41,6 @@ ChainFinder: TypeAlias = Callable[[int], "tuple[EvmVM, Environment] | None"]
 """Returns the VM and the open block of the embedded EVM rollup with this chain id, or None if there is none."""
 
 
-def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
-    """Return the factory of a rollup's VM, or raise `LocalError` without the engine. `Engine` explains the wait."""
-    require_engine(rollup.name)
-    return partial(EvmVM, rollup, genesis.parameters, Engine(wait_seconds=wait_seconds))
-
-
 def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTree:
     """Return a rollup's initial state with an empty block.
 
@@ -55,7 +49,7 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
     forced_gas = 0 if genesis.l1 is None else MAX_SEGMENT_FORCED_ITEMS * MAX_FORCED_GAS
     header = Header(
         state_root=state.root,
-        gas_limit=genesis.parameters.evm_block_gas_limit + forced_gas,
+        gas_limit=rollup.apply_gas_rate(genesis.parameters).evm_block_gas_limit + forced_gas,
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
     )
@@ -67,7 +61,7 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
 
 
 class EvmVM(JournalVM):
-    """Runs transactions on a journal. It has no operations, and bundles of operations cannot address it (A29)."""
+    """Runs transactions on a journal, and collects them in an open block."""
 
     def __init__(self, rollup: Rollup, parameters: Parameters, engine: Engine, state: StateTree) -> None:
         super().__init__(state)
@@ -83,6 +77,11 @@ class EvmVM(JournalVM):
         self._transactions: list[IncludedTransaction] = []
         self._receipts: list[bytes] = []
         self._bloom = self._gas_used = 0
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> None:
+        """Give no result, because the legs of a mixed bundle run only at its decision (A48)."""
 
     @cached_property
     def _open_block(self) -> Environment:

@@ -63,7 +63,7 @@ def assign_claims(
     is_covered = True
     for rollup in genesis.rollups:
         own: list[tuple[str, Claim]] = []
-        if rollup.vm == "evm":
+        if rollup.vm == "evm" and not rollup.executors:
             own += _list_evm_claims(rollup.id, states[rollup.id]) if genesis.l1 else ()
         elif not rollup.executors and rollup.plugin is None:
             own += _list_builtin_claims(rollup.id, states[rollup.id], system, payees)

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.messages import EMPTY_ROOT, compute_outbox_root
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
@@ -18,7 +18,7 @@ from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 
-def compute_commitment(interpreter: Interpreter, header: BlockHeader, parent: Digest) -> Commitment:
+def compute_commitment(interpreter: EthereumInterpreter, header: BlockHeader, parent: Digest) -> Commitment:
     """Return the commitment of the block that the interpreter has just applied, given the previous one's digest."""
     outcomes = sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in interpreter.decisions)
     return Commitment(
@@ -38,7 +38,7 @@ def compute_commitment(interpreter: Interpreter, header: BlockHeader, parent: Di
     )
 
 
-def list_execution_entries(interpreter: Interpreter) -> list[ExecutionEntry]:
+def list_execution_entries(interpreter: EthereumInterpreter) -> list[ExecutionEntry]:
     """Return the elements under the exec root. Those of external rollups are the last certified ones (A11)."""
     entries = [compute_execution_entry(interpreter, SYSTEM_NAMESPACE)]
     for rollup in interpreter.genesis.rollups:
@@ -48,11 +48,12 @@ def list_execution_entries(interpreter: Interpreter) -> list[ExecutionEntry]:
             roots = (certified.state_root, certified.receipt_root, certified.outbox_root)
             entries.append(ExecutionEntry(rollup.id, certified.resolved_height, *roots))
         else:
-            entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(dict(rollup.state)), EMPTY_ROOT, EMPTY_ROOT))
+            state = dict(interpreter.external_evms.get(rollup.id, rollup).state)
+            entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(state), EMPTY_ROOT, EMPTY_ROOT))
     return entries
 
 
-def compute_execution_entry(interpreter: Interpreter, namespace: RollupId) -> ExecutionEntry:
+def compute_execution_entry(interpreter: EthereumInterpreter, namespace: RollupId) -> ExecutionEntry:
     """Return the roots of a namespace as a node that executes it computes them."""
     state = interpreter.system_state if namespace == SYSTEM_NAMESPACE else interpreter.get_state(namespace, None)
     receipts = []
@@ -61,16 +62,21 @@ def compute_execution_entry(interpreter: Interpreter, namespace: RollupId) -> Ex
         for index, leg in enumerate(entry.bundle.legs if entry.bundle else ()):
             if leg.rollup == namespace:
                 receipts.append(encode((entry.item_id, index, entry.status, sorted(exports.get(index, {}).items()))))
-    roots = (compute_state_root(state), compute_root(receipts), compute_outbox_root(state))
+    sealed = interpreter.sealed.get(namespace)  # A33
+    roots = (
+        compute_state_root(state),
+        sealed.header.hash if sealed else compute_root(receipts),
+        compute_outbox_root(state),
+    )
     return ExecutionEntry(namespace, interpreter.get_resolved_height(namespace), *roots)
 
 
-def list_unresolved(interpreter: Interpreter) -> list[LogEntry]:
+def list_unresolved(interpreter: EthereumInterpreter) -> list[LogEntry]:
     """Return the undecided items and the aborted ones that have an unresolved ancestor, in log order."""
     return [entry for entry in interpreter.entries if not entry.is_fully_resolved]
 
 
-def compute_pending_root(interpreter: Interpreter) -> Digest:
+def compute_pending_root(interpreter: EthereumInterpreter) -> Digest:
     """Return the root over the records of the unresolved items."""
     leaves = []
     for entry in list_unresolved(interpreter):

@@ -48,6 +48,8 @@ class LogEntry:
     """Whether the item came from the L1 inbox, so that it pays no fee and ignores the limits on capacity (B8)."""
     is_decrypted: bool = False
     """Whether the item is a plaintext, whose sequence number its encrypted bundle has consumed (H8)."""
+    evm_rollups: frozenset[RollupId] = frozenset()
+    """The embedded EVM rollups of a mixed bundle, which give their verdicts last (A48)."""
     is_deferred: bool = False
     """Whether the item was still undecided after its own position."""
     held_fee: int = 0
@@ -119,7 +121,7 @@ class LogEntry:
 
     @property
     def needs_executors(self) -> bool:
-        """Whether the item is a bundle that touches an external rollup (A21)."""
+        """Whether the item is a bundle that waits for the verdict of an external rollup (A21)."""
         return self.bundle is not None and self.bundle.decide_within > 0
 
     def limit_deadline(self, height: Height) -> None:

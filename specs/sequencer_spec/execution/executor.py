@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from sequencer_spec.execution.commitment import compute_execution_entry
-from sequencer_spec.execution.interpreter import Interpreter
+from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, RootAttestation
 from sequencer_spec.types.primitives import Height, RollupId
 
 AUDITED_HEIGHTS = 1_024
 
 
-def make_root_attestation(interpreter: Interpreter, rollup: RollupId) -> RootAttestation:
+def make_root_attestation(interpreter: EthereumInterpreter, rollup: RollupId) -> RootAttestation:
     """Return the roots that a correct executor signs after the latest block (A11)."""
     _, resolved_height, state_root, receipt_root, outbox_root = compute_execution_entry(interpreter, rollup)
     return RootAttestation(rollup, interpreter.height, resolved_height, state_root, receipt_root, outbox_root)
@@ -21,7 +21,7 @@ def make_root_attestation(interpreter: Interpreter, rollup: RollupId) -> RootAtt
 class Executor:
     """Compares the certificates of one rollup with the interpreter's own results."""
 
-    def __init__(self, interpreter: Interpreter, rollup: RollupId) -> None:
+    def __init__(self, interpreter: EthereumInterpreter, rollup: RollupId) -> None:
         self.disputes: list[ExecutorCertificate] = []
         self._interpreter = interpreter
         self._rollup = rollup

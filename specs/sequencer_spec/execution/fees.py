@@ -127,4 +127,4 @@ def count_work(bundle: Bundle | None) -> int:
     for leg in legs:
         sixteenths += 4 * len(leg.operations) + 4 * len(leg.conditions) + len(leg.access or ())
     ciphertexts = legs[0].entries if bundle and bundle.is_encrypted else ()  # H4
-    return 1 + sixteenths // 16 + sum(map(len, ciphertexts)) // 128
+    return 1 + sixteenths // 16 + sum(map(len, ciphertexts)) // 128 + sum(leg.gas for leg in legs) // 8_000

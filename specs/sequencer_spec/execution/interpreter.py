@@ -305,7 +305,7 @@ class Interpreter:
         elif isinstance(checked, Accusation):
             rejection = self._apply_accusation(checked)
         else:
-            assert isinstance(checked, ExecutorCertificate), "this interpreter has no EVM"
+            assert isinstance(checked, ExecutorCertificate), "`EthereumInterpreter` applies items of kind 7"
             rejection = self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
@@ -421,7 +421,7 @@ class Interpreter:
     def _find_early_abort(self, entry: LogEntry, bundle: Bundle, deposit: int) -> str:
         """Return why the bundle aborts without running, or an empty string (A13, A26)."""
         for rollup in bundle.rollups:
-            if rollup in self.suspended:
+            if rollup in self.suspended and entry.needs_executors:
                 return f"SUSPENDED:{self.rollups.names[rollup]}"
         if bundle.no_wait and _is_contended(entry):
             return "CONTENDED"
@@ -458,7 +458,8 @@ class Interpreter:
 
     def _waits_elsewhere(self, entry: LogEntry, rollup: RollupId) -> bool:
         """Return whether the item can wait for anything but the rollup's own executors (A25)."""
-        return self.rollups.external.intersection(entry.access) != {rollup} or bool(entry.bundle and entry.bundle.deps)
+        has_partner = self.rollups.external.intersection(entry.access) != {rollup}
+        return has_partner or bool(entry.evm_rollups) or bool(entry.bundle and entry.bundle.deps)
 
     def _compute_key_fee(self, entry: LogEntry, heights: int) -> int:
         """Return the fee for holding the bundle's keys for `heights` chargeable heights (A25)."""
@@ -564,7 +565,12 @@ class Interpreter:
 
     def _apply_verdict(self, attestation: VerdictAttestation) -> str:
         found = [entry for entry in self.undecided if entry.item_id == attestation.bundle_id]
-        if not found or found[0].bundle is None or attestation.rollup not in found[0].access:
+        if (
+            not found
+            or found[0].bundle is None
+            or not found[0].needs_executors
+            or attestation.rollup not in found[0].access
+        ):
             return "STALE"
         if not are_outputs_referenced(attestation, found[0].bundle):
             return "STALE"
@@ -593,7 +599,7 @@ class Interpreter:
 
     def _collect_verdicts(self, entry: LogEntry) -> None:
         """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A9, A15)."""
-        if entry.bundle is None:
+        if entry.bundle is None or (entry.rollups[0] in self.rollups.external and not entry.needs_executors):
             entry.verdicts = {rollup: "" for rollup in entry.rollups if entry.has_resolved_parents(rollup)}
             return
         before = -1
@@ -711,7 +717,8 @@ class Interpreter:
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
             else:
-                self.published += [(leg.rollup, leg.signer, data) for leg in entry.bundle.legs for data in leg.entries]
+                legs = [leg for leg in entry.bundle.legs if not leg.gas]
+                self.published += [(leg.rollup, leg.signer, data) for leg in legs for data in leg.entries]
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
         self._outcome_counts[self.height] += 1
@@ -752,7 +759,7 @@ class Interpreter:
             self._advance()
 
     def _time_out(self, entry: LogEntry) -> None:
-        missing = [rollup for rollup in entry.rollups if rollup not in entry.verdicts]
+        missing = [rollup for rollup in entry.rollups if rollup not in (*entry.verdicts, *entry.evm_rollups)]
         assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
         for rollup in missing:
             if rollup in entry.ready and entry.ready[rollup] <= self.height - self.grace:
@@ -788,7 +795,7 @@ def write_all(state: State, writes: State) -> None:
 
 def _must_wait(entry: LogEntry) -> bool:
     """Return whether the item has to wait for executors, dependencies or conflicting items (A3)."""
-    return entry.needs_executors or _is_contended(entry)
+    return entry.needs_executors or bool(entry.evm_rollups) or _is_contended(entry)
 
 
 def _is_contended(entry: LogEntry) -> bool:

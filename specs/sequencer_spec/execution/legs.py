@@ -82,11 +82,12 @@ def run_legs(
             run.rejection = _run_leg(bundle, index, run, known, rollups, block)
             if run.rejection:
                 return run
-    run.is_complete, run.writes = True, _find_writes(state, run.state)
+    run.is_complete, run.writes = True, find_writes(state, run.state)
     return run
 
 
-def _find_writes(before: State, after: State) -> State:
+def find_writes(before: State, after: State) -> State:
+    """Return the keys that differ, with 0 for a deleted one."""
     changed = {key: value for key, value in after.items() if before.get(key) != value}
     return {**changed, **{key: 0 for key in before if key not in after}}
 

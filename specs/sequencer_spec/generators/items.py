@@ -40,7 +40,7 @@ from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
-from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference, TimeWindow
+from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.item import SignedBundle, compute_item_id, get_item_kind, list_legs
 from sequencer_spec.types.outcome import Rejection
@@ -271,11 +271,10 @@ def _send(*legs: Transaction | bytes, **changes: Any) -> object:
     return _wrap(*(legs or [sign_as_sender(make_transaction(**changes))]), terms=EvmTerms())
 
 
-def _envelop(*legs: Transaction, valid_until: int = TERMS.valid_until, timeout: int = 6, **changes: Any) -> object:
-    """Return the envelope of transactions for the client rollup (A36)."""
-    conditions = (TimeWindow(0, 1_000 * valid_until + 999),) if valid_until else ()
-    wrapped = [replace(Leg(CLIENT, samples.ALICE, conditions, (), None, (leg.raw,)), **changes) for leg in legs]
-    return _sign(*wrapped, decide_within=timeout)
+def _publish(leg: Transaction) -> object:
+    """Return the plain wrapper of a transaction for the client rollup. `execution_wrappers` has the other cases."""
+    signed, operation = sign_as_sender(replace(leg, chain_id=903)), Operation("transact", (leg.gas,))
+    return _sign(Leg(CLIENT, samples.ALICE, (), (operation,), None, (signed.raw,)))
 
 
 def _list_evm_cases() -> list[Case]:
@@ -288,15 +287,12 @@ def _list_evm_cases() -> list[Case]:
     cheap, heavy = replace(one, max_fee=MIN_BASE_FEE - 1), replace(two, gas=2**24 - 49_999)
     (marker,) = first.access_list
     client = make_transaction(chain_id=903)
-    client_plain, client_legs = sign_as_sender(client), bind(TERMS, client, replace(client, nonce=1))
+    client_plain = sign_as_sender(client)
     creation = {"to": b"", "data": b"\0\1" * 17}
     authorization, calldata = samples.authorize(), b"\0\1" * 10
 
     def delegate(*authorizations: Any, **changes: Any) -> object:
         return _send(sign_as_sender(samples.make_delegation(*authorizations, **changes)))
-
-    def send_to_client(leg: Transaction) -> object:
-        return _envelop(sign_as_sender(replace(leg, chain_id=903)), valid_until=0)
 
     def resign(**changes: Any) -> object:
         return _wrap(sign_as_sender(replace(first, **changes)), second)
@@ -317,9 +313,9 @@ def _list_evm_cases() -> list[Case]:
                 ("A gas limit at the calldata floor", "A29.1", _send(data=calldata, gas=21_500)),
                 ("A maximum fee of 2^96 - 1", "A29.1", _send(max_fee=2**96 - 1)),
                 (
-                    "The envelope of a transaction below the calldata floor and with a fee of 2^96",
+                    "The wrapper of a transaction below the calldata floor and with a fee of 2^96",
                     "A36",
-                    send_to_client(replace(one, data=calldata, gas=21_200, max_fee=2**96)),
+                    _publish(replace(one, data=calldata, gas=21_200, max_fee=2**96)),
                 ),
                 ("A plain transaction with a condition", "A29.1", _wrap(plain, terms=EvmTerms(0, (condition,)))),
                 ("A bundle on two rollups", "A30.1", _wrap(first, second)),
@@ -332,8 +328,6 @@ def _list_evm_cases() -> list[Case]:
                     _wrap(*bind(TERMS, one, replace(one, chain_id=902, nonce=5), replace(one, nonce=1))),
                 ),
                 ("A leg that its sender signed again with other fees", "A30.1", resign(max_fee=2 * MIN_BASE_FEE)),
-                ("The envelope of a plain transaction", "A36", _envelop(client_plain, valid_until=0)),
-                ("The envelope of a bundle", "A36", _envelop(*client_legs)),
             ],
             "MALFORMED": [
                 ("An item without transactions", "A29", _wrap()),
@@ -372,9 +366,9 @@ def _list_evm_cases() -> list[Case]:
                 ("An authorization with a chain id of 2^256", "A29.1", delegate(samples.authorize(chain_id=2**256))),
                 ("An authorization with a y parity of 256", "A29.1", delegate(authorization._replace(y_parity=256))),
                 (
-                    "The envelope of a transaction of type 4",
+                    "The wrapper of a transaction of type 4",
                     "A36",
-                    send_to_client(samples.make_delegation(authorization)),
+                    _publish(samples.make_delegation(authorization)),
                 ),
                 ("A signature with a high s", "A29.1", _send(high_s)),
                 ("A signature with a y parity of 27", "A29.1", _send(replace(plain, v=27))),
@@ -383,17 +377,6 @@ def _list_evm_cases() -> list[Case]:
                     "A malformed leg after one for an unknown chain",
                     "A29.2",
                     _wrap(sign_as_sender(replace(one, chain_id=1)), high_s),
-                ),
-                ("An envelope with an operation", "A36", _envelop(*client_legs, operations=(Operation("put", ()),))),
-                (
-                    "An envelope whose window ends early",
-                    "A36",
-                    _envelop(*client_legs, conditions=(TimeWindow(0, 1_000 * TERMS.valid_until),)),
-                ),
-                (
-                    "An envelope with a leg on another rollup",
-                    "A36",
-                    _sign(make_leg(CLIENT), make_leg(), decide_within=6),
                 ),
             ],
             "WRONG_CHAIN": [
@@ -405,7 +388,6 @@ def _list_evm_cases() -> list[Case]:
                     "A29.2",
                     _wrap(plain, terms=replace(TERMS, conditions=foreign)),
                 ),
-                ("An envelope with a transaction for an embedded rollup", "A36", _envelop(plain, valid_until=0)),
             ],
             "OVERSIZE": [
                 ("A bundle with 2^24 + 1 gas", "A29.1", _wrap(*bind(TERMS, one, heavy))),
@@ -420,7 +402,6 @@ def _list_evm_cases() -> list[Case]:
                     _wrap(sign_as_sender(cheap), terms=EvmTerms(0, foreign)),
                 ),
             ],
-            "BAD_DECIDE_WITHIN": [("An envelope without a timeout", "A36", _envelop(*client_legs, timeout=0))],
             "BAD_BINDING": [
                 ("A bundle with a leg of type 4", "A29.1", _wrap(*bind(TERMS, samples.make_delegation(authorization)))),
                 (
@@ -450,8 +431,6 @@ def _list_evm_cases() -> list[Case]:
                 ("A leg that another account signed", "A30.1", resign(sender=make_transaction("carol").sender)),
                 ("A leg with two markers", "A30.1", resign(access_list=(marker, marker))),
                 ("A marker with a second key", "A30.1", resign(access_list=((MARKER_ADDRESS, (*marker[1], fill(1))),))),
-                ("An envelope without its last leg", "A36", _envelop(client_legs[0])),
-                ("An envelope that lifts out a leg", "A36", _envelop(client_legs[0], valid_until=0)),
             ],
         }
     )

@@ -76,7 +76,9 @@ GENESIS = Genesis(
         Rollup(DATA, "blobs", "data", RollupKind.EMBEDDED, ()),
         Rollup(EVM, "one", "evm", RollupKind.EMBEDDED, (), chain_id=901),
         Rollup(OTHER_EVM, "two", "evm", RollupKind.EMBEDDED, (), chain_id=902),
-        Rollup(CLIENT, "client", "anvil", RollupKind.EXTERNAL, (), list_executors("client-", 1), 903),
+        Rollup(
+            CLIENT, "client", "client", RollupKind.EXTERNAL, (), list_executors("client-", 1), 903, gas_per_second=10**7
+        ),
     ),
     (),
     Parameters(),

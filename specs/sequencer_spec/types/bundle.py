@@ -136,6 +136,14 @@ class Leg:
         require(len(self.references) <= MAX_REFERENCES_PER_LEG, "too many output references")
 
     @property
+    def gas(self) -> int:
+        """The declared gas of an Ethereum leg, and 0 for any other leg (A36)."""
+        match self.entries, [(each.name, *each.arguments) for each in self.operations]:
+            case [_, *_], [("transact", int(gas))]:
+                return gas
+        return 0
+
+    @property
     def references(self) -> list[OutputReference]:
         """The output references among the arguments, in order."""
         return [value for each in self.operations for value in each.arguments if isinstance(value, OutputReference)]

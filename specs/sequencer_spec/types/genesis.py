@@ -33,7 +33,7 @@ MAX_GENESIS_ENTRIES = 120_000
 MAX_STATE_BYTES = 512 << 20
 DATA_VM = "data"
 EVM_VM = "evm"
-ANVIL_VM = "anvil"
+CLIENT_VM = "client"
 
 Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
 
@@ -96,6 +96,7 @@ class Rollup:
     recovery_address: OptionalL1Address = b""
     state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 32 << 20
     call_group: Annotated[int, Range(0, 255)] = 0
+    gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
 
     def validate(self) -> None:
         is_external = self.kind == RollupKind.EXTERNAL
@@ -103,9 +104,11 @@ class Rollup:
         require(is_ascending(key for key, _ in self.state), "state entries must be strictly ascending")
         require(is_ascending(executor.name for executor in self.executors), "executors must be strictly ascending")
         require(bool(self.executors) == is_external, "exactly the external rollups have executors")
-        require(self.vm not in ((DATA_VM, EVM_VM) if is_external else (ANVIL_VM,)), "the VM requires the other kind")
-        require(bool(self.chain_id) == (self.vm in (EVM_VM, ANVIL_VM)), "exactly the Ethereum rollups have a chain id")
+        require(self.vm != (DATA_VM if is_external else CLIENT_VM), "the VM requires the other kind")
+        require(bool(self.chain_id) == (self.vm in (EVM_VM, CLIENT_VM)), "exactly the Ethereum rollups have a chain id")
         require(not self.call_group or (self.vm == EVM_VM and not is_external), "only embedded EVMs have a call group")
+        is_rated = self.gas_per_second >= 4_000_000 if self.chain_id and is_external else self.gas_per_second == 0
+        require(is_rated, "exactly the external Ethereum rollups have a gas rate")
 
     @property
     def executor_threshold(self) -> int:

@@ -19,8 +19,8 @@ from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.recorder import ONE_STATE, UNDONE
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS, compute_alias
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, ROLLUPS, EthNode
 from tests.integration.eth.test_bundles import decide
 from tests.integration.eth.test_traces import CALLS, COUNTER, word

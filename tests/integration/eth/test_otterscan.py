@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from tests.integration.eth.conftest import NO_WAY, REVERTER, EthNode
 from tests.integration.eth.test_traces import send_bundle
 from tests.support.core.evm import ALICE

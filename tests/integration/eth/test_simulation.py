@@ -13,10 +13,10 @@ from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.rpc.evm_backend import NodeEvmBackend
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import make_storage_key, read_head
 from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.vm.interface import BlockContext
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, sign

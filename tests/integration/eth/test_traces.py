@@ -10,9 +10,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.node.rpc.eth.tracing.debug_traces import TRACERS
 from sequencer.node.rpc.eth.tracing.recorder import NOT_RUN, UNDONE, Recorder
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from tests.integration.eth.conftest import LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER, sign
 

@@ -12,10 +12,10 @@ from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk import Account
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 
 @pytest.fixture(autouse=True)

@@ -6,18 +6,20 @@ import pytest
 from eth_abi.abi import encode
 
 from sequencer.protocol.ethereum.block import Log
-from sequencer.vm.evm.mailbox import (
+from sequencer.protocol.ethereum.mailbox import (
     MAILBOX_ADDRESS,
     MAX_MESSAGE_BYTES,
     MAX_MESSAGES,
     SENT_TOPIC,
     TAKEN_TOPIC,
-    Mailbox,
 )
+from sequencer.vm.evm.mailbox import Mailbox
 
 
 def send(key: int, payload: bytes = b"") -> Log:
-    return Log(MAILBOX_ADDRESS, (SENT_TOPIC, key.to_bytes(32)), encode(["bytes"], [payload]))
+    return Log(
+        MAILBOX_ADDRESS, (SENT_TOPIC, key.to_bytes(32)), encode(["bytes", *["uint256"] * 4], [payload, 0, 0, 0, 0])
+    )
 
 
 def take(key: int) -> Log:

@@ -13,6 +13,7 @@ from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.inbox import Deposit
@@ -20,7 +21,6 @@ from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, run_to_end
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from sequencer.vm.evm.replay import Replay, ReplayedChain
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext

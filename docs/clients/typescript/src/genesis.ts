@@ -55,6 +55,7 @@ const rollup = c.struct({
   recoveryAddress: c.bytes(0, 20),
   stateQuota: c.uint(MAX_STATE_BYTES),
   callGroup: c.uint(255),
+  gasPerSecond: c.uint(50_000_000),
 });
 
 const predecessor = c.struct({
@@ -108,18 +109,16 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.rollups",
     "free of repeated chain ids",
   );
-  rollups.forEach(({ vm, kind, executors, evmChainId, callGroup }, i) => {
+  rollups.forEach(({ vm, kind, executors, evmChainId, callGroup, gasPerSecond }, i) => {
     const [path, isExternal] = [`genesis.rollups[${i}]`, kind === "external"];
     c.check(isExternal === executors.length > 0, path, "external exactly if it has executors");
+    c.check(vm !== (isExternal ? "data" : "client"), `${path}.kind`, `a kind that suits the VM ${vm}`);
+    const isEthereum = vm === "evm" || vm === "client";
+    c.check(isEthereum === evmChainId > 0n, `${path}.evmChainId`, "set exactly for evm and client");
     c.check(
-      isExternal ? vm !== "data" && vm !== "evm" : vm !== "anvil",
-      `${path}.kind`,
-      `a kind that suits the VM ${vm}`,
-    );
-    c.check(
-      (vm === "evm" || vm === "anvil") === evmChainId > 0n,
-      `${path}.evmChainId`,
-      "set exactly for evm and anvil",
+      isEthereum && isExternal ? gasPerSecond >= 4_000_000 : gasPerSecond === 0,
+      `${path}.gasPerSecond`,
+      "at least 4,000,000 for an external Ethereum rollup, and 0 for others",
     );
     c.check(callGroup === 0 || (vm === "evm" && !isExternal), `${path}.callGroup`, "0 outside embedded EVM rollups");
   });

@@ -6,7 +6,7 @@ pragma solidity ^0.8.24;
 /// A bundle may send 16 messages of up to 4,096 bytes each.
 interface IMailbox {
     /// @dev The key is keccak256(abi.encode(sourceChain, sender, destinationChain, receiver, topic)).
-    event Sent(bytes32 indexed key, bytes payload);
+    event Sent(bytes32 indexed key, bytes payload, address sender, uint256 chainId, address receiver, bytes32 topic);
     event Taken(bytes32 indexed key);
 
     /// @notice Sends a message that only `receiver` on the chain `chainId` can take, in a later leg.

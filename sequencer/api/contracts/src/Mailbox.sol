@@ -9,7 +9,8 @@ import {IMailbox} from "./IMailbox.sol";
 /// another address, or a delegatecall to it, has neither effect.
 contract Mailbox is IMailbox {
     function send(uint256 chainId, address receiver, bytes32 topic, bytes calldata payload) external {
-        emit Sent(keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic)), payload);
+        bytes32 key = keccak256(abi.encode(block.chainid, msg.sender, chainId, receiver, topic));
+        emit Sent(key, payload, msg.sender, chainId, receiver, topic);
     }
 
     function take(uint256 chainId, address sender, bytes32 topic) external returns (bytes memory payload) {

@@ -133,7 +133,7 @@ def _run_until(chain: _Chain, block: Json) -> Json:
         "published": [
             {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
             for leg in legs
-            for entry in leg.entries
+            for entry in (() if leg.gas else leg.entries)
         ],
         "changes": _find_changes(states, chain.render_states()),
         "resolved_heights": [entry.resolved_height for entry in executed[-1].exec_entries],
@@ -198,5 +198,6 @@ _SUBJECTS = (
     "operations",
     "staking",
     "timeouts",
+    "wrappers",
 )
 HANDLERS = {f"execution_{subject}": run_blocks for subject in _SUBJECTS} | {"execution_genesis": run_genesis}

@@ -12,10 +12,10 @@ from sequencer.api.contracts import (
 )
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 
 ACCOUNT_BALANCE = 10_000 * 10**18
 FAUCET_INDEX = ACCOUNT_COUNT - 1

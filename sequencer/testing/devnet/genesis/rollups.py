@@ -2,7 +2,7 @@
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
 nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
-`evm` and `anvil` execute Ethereum transactions.
+`evm` and `client` execute Ethereum transactions.
 """
 
 from __future__ import annotations
@@ -12,12 +12,14 @@ from dataclasses import dataclass, replace
 from itertools import count
 
 from sequencer.protocol.chain.genesis import (
-    ANVIL_VM,
+    CLIENT_VM,
     DATA_VM,
     EVM_VM,
     MAX_CALL_GROUP,
     MAX_CHAIN_ID,
     MAX_EXECUTORS,
+    MAX_GAS_PER_SECOND,
+    MIN_GAS_PER_SECOND,
     NAME_PATTERN,
 )
 from sequencer.protocol.errors import LocalError
@@ -36,14 +38,16 @@ FIRST_CHAIN_ID = 901
 RANDOM_CHAIN_IDS = range(2**32, 2**52 - 20)
 """The chain ids of other networks. Public chains rarely use these, and MetaMask refuses higher ones."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
-ETHEREUM_VMS = (EVM_VM, ANVIL_VM)
+ETHEREUM_VMS = (EVM_VM, CLIENT_VM)
 DEFAULT_CALL_GROUP = 1
-SYNTAX = "NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N]"
+DEFAULT_GAS_PER_SECOND = 15_000_000
+SYNTAX = "NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N][:gas_per_second=N]"
 _OPTION_RANGES = {
     "executors": (1, MAX_EXECUTORS),
     "chain_id": (1, MAX_CHAIN_ID),
     "state_quota": (1, MAX_STATE_BYTES),
     "call_group": (0, MAX_CALL_GROUP),
+    "gas_per_second": (MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND),
 }
 
 
@@ -61,6 +65,8 @@ class RollupConfig:
     """The size in bytes at which an embedded rollup's state stops growing, or 0 for `divide_state_quota` to choose."""
     call_group: int = 0
     """The call group of an embedded EVM rollup, or 0 for none."""
+    gas_per_second: int = 0
+    """The gas that wrappers may declare per second on an external Ethereum rollup."""
 
 
 def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[RollupConfig, ...]:
@@ -109,13 +115,17 @@ def _parse_rollup(part: str) -> RollupConfig:
         numbers.setdefault("call_group", DEFAULT_CALL_GROUP)
     elif "call_group" in numbers:
         raise LocalError(f"--rollups {part}: only embedded EVM rollups can call each other; remove call_group")
+    if vm in ETHEREUM_VMS and "executors" in numbers:
+        numbers.setdefault("gas_per_second", DEFAULT_GAS_PER_SECOND)
+    elif "gas_per_second" in numbers:
+        raise LocalError(f"--rollups {part}: only external Ethereum rollups have a gas rate; remove gas_per_second")
     config = RollupConfig(name, vm, **numbers)
     if config.executors and vm == DATA_VM:
         raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
-    if vm in ETHEREUM_VMS and bool(config.executors) != (vm == ANVIL_VM):
-        raise LocalError(f"--rollups {part}: use {name}:{EVM_VM} for an embedded EVM, or {name}:{ANVIL_VM}:executors=N")
+    if vm == CLIENT_VM and not config.executors:
+        raise LocalError(f"--rollups {part}: only executors can run an execution client; add :executors=N")
     if config.chain_id and vm not in ETHEREUM_VMS:
-        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {ANVIL_VM} have a chain_id")
+        raise LocalError(f"--rollups {part}: only the VMs {EVM_VM} and {CLIENT_VM} have a chain_id")
     if config.state_quota and (config.executors or vm == DATA_VM):
         raise LocalError(f"--rollups {part}: validators hold no state of this rollup; remove state_quota")
     return config

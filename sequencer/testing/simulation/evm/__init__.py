@@ -1,4 +1,4 @@
-"""Embedded EVM rollups in the simulator: their genesis, clients, reference model and checkers.
+"""EVM rollups in the simulator: their genesis, clients and checkers.
 
-The rollups form a call group, and their only code is that of `sequencer_spec.evm_programs`, which defines *markers*.
+The embedded ones form a call group. The only code is that of `sequencer_spec.evm_programs`, which defines *markers*.
 """

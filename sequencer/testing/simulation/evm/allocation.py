@@ -1,26 +1,47 @@
-"""The two EVM rollups of a simulated network, their users and their contracts."""
+"""The EVM rollups of a simulated network, their users and their contracts."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from hashlib import sha256
 
-from sequencer.protocol.chain.genesis import EVM_VM, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import EVM_VM, MIN_GAS_PER_SECOND, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer_spec.evm_programs import PROGRAMS
 
 USER_KEYS = tuple(sha256(f"evm user {index}".encode()).digest() for index in range(5))
+WRAPPING_KEYS = tuple(sha256(f"evm user of wrappers {index}".encode()).digest() for index in range(2))
+"""The users whose transactions travel in wrappers (A36)."""
+FUNDED_KEYS = (*USER_KEYS, *WRAPPING_KEYS)
 FORCING_KEY = sha256(b"evm user of the l1").digest()
 """The user who sends all transactions through the L1, in networks that have one."""
+EXTERNAL_EVM_ROLLUPS = (9, "evm-x"), (10, "evm-y")
 BALANCE = 10**24
 """Each user's initial wei on each rollup."""
 
 
 def make_evm_rollups(is_funded: bool) -> tuple[Rollup, ...]:
-    """Return the rollups, whose ids follow those of all others. A network with an L1 must start without ether."""
-    state = [entry for address, code in PROGRAMS.items() for entry in list_account_entries(address, code=code)]
-    state += [entry for key in USER_KEYS if is_funded for entry in list_account_entries(get_address(key), BALANCE)]
+    """Return the embedded rollups, whose ids follow the others'. A network with an L1 must start without ether."""
+    state = _make_state(FUNDED_KEYS if is_funded else ())
     return tuple(
-        Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state)), chain_id=900 + rollup, call_group=1)
+        Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, state, chain_id=900 + rollup, call_group=1)
         for rollup, name in ((7, "evm-a"), (8, "evm-b"))
     )
+
+
+def make_external_evm_rollups(scheme: SimulatedScheme) -> tuple[Rollup, ...]:
+    """Return two rollups with one executor each, which follow the embedded ones."""
+    rollups = []
+    for number, name in EXTERNAL_EVM_ROLLUPS:
+        executors = (GenesisExecutor(f"{name}-a", scheme.make_signer(f"{name}-a").public_key),)
+        fields = EVM_VM, RollupKind.EXTERNAL, _make_state(WRAPPING_KEYS), executors, 900 + number
+        rollups.append(Rollup(number, name, *fields, gas_per_second=MIN_GAS_PER_SECOND))
+    return tuple(rollups)
+
+
+def _make_state(funded: Iterable[bytes]) -> tuple[tuple[str, bytes], ...]:
+    state = [entry for address, code in PROGRAMS.items() for entry in list_account_entries(address, code=code)]
+    state += [entry for key in funded for entry in list_account_entries(get_address(key), BALANCE)]
+    return tuple(sorted(state))

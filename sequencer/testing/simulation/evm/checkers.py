@@ -7,6 +7,7 @@ from collections import Counter
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, EvmBlock, IncludedTransaction
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SystemTransaction
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
@@ -14,8 +15,8 @@ from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, USER_KEYS
-from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
+from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
+from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer_spec.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
 
@@ -56,13 +57,18 @@ class EvmChecker(Observer):
         for result in block.results:
             if result.reason in (Reason.GAS_FULL.value, Reason.UNDERPRICED.value):
                 self.counts[f"rejected_{result.reason.lower()}"] += 1
-            elif result.status is not Status.INADMISSIBLE and (legs := items.get(result.item_id)):
+            elif result.status in (Status.COMMIT, Status.ABORT) and (legs := items.pop(result.item_id, None)):
                 self._spend(legs, is_decrypted=result.index < len(block.plaintexts))
                 self._expect(legs, is_committed=result.status is Status.COMMIT)
+        committed = {each.item_id for each in block.decisions if each.status is Status.COMMIT}
+        for item_id, legs in items.items():  # The legs of mixed bundles remain, whose gas was taken at admission.
+            if item_id not in committed:
+                self._history.report_shared("A48", self._height, "a block has a leg whose bundle has not committed")
+            self._expect(legs, is_committed=True)
         if self._unexplained:
             self._history.report_shared("A46", self._height, "a system transaction belongs to no committed leg")
             self._unexplained.clear()
-        if items and node.replica is not None and node.replica.engine.height == self._height:
+        if block.decisions and node.replica is not None and node.replica.engine.height == self._height:
             self._check_state(node.replica.engine)
 
     def _refill(self, time_ms: int) -> None:
@@ -90,7 +96,7 @@ class EvmChecker(Observer):
             self.counts["delegations"] += bool(leg.authorizations)
             if leg.to == CALLS_ADDRESS:
                 self._expect_call(leg, is_committed)
-            elif leg.data:
+            elif leg.data and leg.to != MAILBOX_ADDRESS:
                 self._markers.append((rollup, leg.to, int.from_bytes(leg.data[:MARKER_BYTES]), is_committed))
         kind = "bundles" if len(legs) > 1 else "transactions"
         self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
@@ -111,7 +117,7 @@ class EvmChecker(Observer):
             if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
                 problem = "a committed item lacks" if is_committed else "an aborted item has left"
                 self._history.report_shared("A32", self._height, f"{problem} its marker on rollup {rollup}")
-        supply = (len(USER_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
+        supply = (len(FUNDED_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
         for rollup, burned in self._burned.items():
             state = engine.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
@@ -123,7 +129,7 @@ class EvmChecker(Observer):
 class EvmBlockChecker(Observer):
     """Checks that all nodes seal the blocks of the reference interpreter, which must have applied the height first."""
 
-    def __init__(self, history: RunHistory, reference: EvmReferenceInterpreter) -> None:
+    def __init__(self, history: RunHistory, reference: ReferenceInterpreter) -> None:
         self._history = history
         self._reference = reference
         self._sealed: dict[Height, tuple[EvmBlock, ...]] = {}

@@ -32,7 +32,7 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import RETRY_US, START_US
 from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.evm.allocation import BALANCE, USER_KEYS
-from sequencer.testing.simulation.evm.reference import EvmReferenceInterpreter
+from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
@@ -72,7 +72,7 @@ class EvmClients:
         scheduler: Scheduler,
         rng: random.Random,
         history: RunHistory,
-        reference: EvmReferenceInterpreter,
+        reference: ReferenceInterpreter,
         encrypting: EncryptingClients | None,
     ) -> None:
         self._scheduler = scheduler

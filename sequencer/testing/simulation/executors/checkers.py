@@ -160,7 +160,7 @@ class RecoveryChecker(Observer):
     def check_end(self) -> None:
         """Check that a probe has committed on each rollup that must be live."""
         self._counts["executors_behind_retention"] = sum(not self._can_sync(node) for node in self._honest)
-        for rollup in self._find_live():
+        for rollup in self._find_probed():
             self._counts["recoveries_checked"] += 1
             if self._probes[rollup].isdisjoint(self._reference.committed):
                 self._history.report_shared("I19", self._reference.height, f"no probe committed on rollup {rollup}")
@@ -171,13 +171,17 @@ class RecoveryChecker(Observer):
         sets = self._history.genesis.item_rules.executor_sets
         return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold]
 
+    def _find_probed(self) -> list[RollupId]:
+        """Leave out the Ethereum rollups, which cannot run a probe's operations."""
+        return [rollup for rollup in self._find_live() if rollup not in self._history.genesis.item_rules.chain_ids]
+
     def _can_sync(self, node: Executor) -> bool:
         """Return whether validators must still retain the executor's next block. It cannot use their snapshots (L7)."""
         behind = self._reference.height - max(node.store.durable.blocks, default=0)
         return behind <= self._history.genesis.parameters.retain_heights
 
     def _probe(self) -> None:
-        for rollup in self._find_live():
+        for rollup in self._find_probed():
             if self._probes[rollup].isdisjoint(self._reference.committed):
                 signed = self._workload.sign_bundle(self._make_probe(rollup))
                 self._probes[rollup].add(signed.id)

@@ -445,6 +445,7 @@ _EVM = (
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
+    Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM),
     Mutant(
         "evm_excess_forgotten",

@@ -14,6 +14,7 @@ from sequencer_spec.generators.execution import (
     outcomes,
     staking,
     waiting,
+    wrappers,
 )
 from sequencer_spec.generators.execution.run import (
     DESCRIPTION,
@@ -57,6 +58,12 @@ HANDLERS = [
         f"What an executor knows about its rollup.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         executors.EXECUTOR.list_cases,
+    ),
+    Handler(
+        "execution_wrappers",
+        f"Wrappers and mixed bundles, whose code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        wrappers.WRAPPERS.list_cases,
     ),
     Handler(
         "execution_encrypted",

@@ -12,8 +12,9 @@ from sequencer_spec.execution.commitment import (
     list_execution_entries,
     list_unresolved,
 )
+from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.executor import Executor
-from sequencer_spec.execution.interpreter import Decision, Interpreter
+from sequencer_spec.execution.interpreter import Decision
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
@@ -70,7 +71,7 @@ class Chain:
     """The specification's state, and the commitment of the latest block."""
 
     def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
-        self.interpreter = Interpreter(genesis)
+        self.interpreter = EthereumInterpreter(genesis)
         self.header = genesis.header
         self.commitment = compute_commitment(self.interpreter, self.header, ZERO_DIGEST)
         self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
@@ -179,7 +180,9 @@ def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json
     }
 
 
-def _render_executor(interpreter: Interpreter, rollup: RollupId, certificates: list[ExecutorCertificate]) -> Json:
+def _render_executor(
+    interpreter: EthereumInterpreter, rollup: RollupId, certificates: list[ExecutorCertificate]
+) -> Json:
     disputes: list[Json] = []
     for certificate in certificates:
         attested = certificate.attestation

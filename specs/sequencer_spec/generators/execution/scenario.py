@@ -16,8 +16,8 @@ from typing import Any
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.executor import make_root_attestation
-from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.messages import get_outbox
 from sequencer_spec.execution.vm import BlockPosition
@@ -109,7 +109,7 @@ class Scenario:
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
-        self._interpreter = Interpreter(genesis)
+        self._interpreter = EthereumInterpreter(genesis)
         self._view = 0
         """The view of the parent of the next block."""
         self._begin_block(1)

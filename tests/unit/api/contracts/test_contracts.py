@@ -8,9 +8,9 @@ import pytest
 
 from sequencer.api.contracts import compute_create2_address, load_contract
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, MAX_MESSAGE_BYTES, MAX_MESSAGES
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS, MAX_MESSAGE_BYTES, MAX_MESSAGES
 from tests.support.core import contracts
 from tests.support.core.contracts import COMMITTED, SALT, SUPPLY, make_bridged_token
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, make_evm_genesis

@@ -17,12 +17,12 @@ from sequencer.protocol.ethereum.cross_chain import (
     compute_alias,
 )
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.revert import decode_revert_reason
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.sdk.abi import encode_call
-from sequencer.vm.evm.mailbox import MAILBOX_ADDRESS
 from tests.support.core.evm import (
     ALICE,
     BOB,

@@ -11,7 +11,7 @@ import pytest
 from msgspec import structs
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import ANVIL_VM
+from sequencer.protocol.chain.genesis import CLIENT_VM
 from sequencer.protocol.codec import encode
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import decode_transaction
@@ -31,8 +31,8 @@ from sequencer.protocol.items.attestation import Attestation, RootAttestation, V
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.legacy_wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.protocol.items.wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
@@ -47,7 +47,7 @@ CHAINS = {GAMMA: 903, DELTA: 904}
 GENESIS = replace(
     executors.GENESIS,
     rollups=tuple(
-        replace(rollup, vm=ANVIL_VM, chain_id=CHAINS[rollup.id]) if rollup.id in CHAINS else rollup
+        replace(rollup, vm=CLIENT_VM, chain_id=CHAINS[rollup.id]) if rollup.id in CHAINS else rollup
         for rollup in executors.GENESIS.rollups
     ),
 )

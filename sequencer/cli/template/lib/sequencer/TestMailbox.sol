@@ -13,7 +13,7 @@ contract TestMailbox {
         bytes payload;
     }
 
-    event Sent(bytes32 indexed key, bytes payload);
+    event Sent(bytes32 indexed key, bytes payload, address sender, uint256 chainId, address receiver, bytes32 topic);
     event Taken(bytes32 indexed key);
 
     /// @notice The code of the first rule that the bundle broke, or an empty string.
@@ -33,7 +33,7 @@ contract TestMailbox {
             else if (keys.length > MAX_MESSAGES || payload.length > MAX_MESSAGE_BYTES) failure = "MESSAGE_LIMIT";
         }
         messages[key] = Message(true, leg, payload);
-        emit Sent(key, payload);
+        emit Sent(key, payload, msg.sender, chainId, receiver, topic);
     }
 
     function take(uint256 chainId, address sender, bytes32 topic) external returns (bytes memory payload) {

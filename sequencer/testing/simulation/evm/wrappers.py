@@ -1,0 +1,142 @@
+"""Simulated users who send wrappers to the external EVM rollups, and mixed bundles (A36, A48).
+
+Each user signs a few wrappers on the assumption that the earlier ones commit, so an abort also makes later ones fail.
+The reference interpreter supplies the expected results.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from msgspec import structs
+
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, Message
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.items.bundle import Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
+from sequencer.protocol.primitives import Address, Digest, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.clients import RETRY_US, START_US
+from sequencer.testing.simulation.evm.allocation import WRAPPING_KEYS
+from sequencer.testing.simulation.evm.clients import GENEROUS_FEE, STOP_US
+from sequencer.testing.simulation.executors.workload import make_marked_leg
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import Scheduler
+from sequencer.testing.simulation.workload import FOREVER, Workload
+from sequencer_spec import evm_mailbox
+from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing, encode_send, encode_take
+
+CHANNEL = 15
+"""No other simulated client uses this channel."""
+
+
+@dataclass(slots=True)
+class _User:
+    key: bytes
+    payer: Address
+    pending: list[SignedBundle] = field(default_factory=list)
+    nonces: dict[RollupId, int] = field(default_factory=dict)
+    """The next nonce on each rollup if the pending wrappers commit."""
+
+
+class WrapperClients(Observer):
+    """The users of one run. `counts` gets the outcomes of their wrappers."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        workload: Workload,
+        reference: ReferenceInterpreter,
+        counts: Counter[str],
+    ) -> None:
+        self._scheduler, self._rng, self._workload, self._reference = scheduler, rng, workload, reference
+        self._counts = counts
+        self._rules = workload.genesis.item_rules
+        self._embedded = list(self._rules.evm_rollups.values())
+        self._external = [rollup for rollup in self._rules.chain_ids if rollup not in self._embedded]
+        self._kinds: dict[Digest, str] = {}
+        """The undecided wrappers."""
+
+    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Schedule each user's first submission."""
+        self._nodes = nodes
+        for key, payer in zip(WRAPPING_KEYS, self._workload.accounts, strict=False):
+            self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, _User(key, payer))
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        for decision in block.decisions:
+            if (kind := self._kinds.pop(decision.item_id, None)) is not None:
+                self._counts[f"{kind}_{'aborted' if decision.reason else 'committed'}"] += 1
+
+    def _submit(self, user: _User) -> None:
+        sequence = self._reference.sequences.get((user.payer, CHANNEL), 0)
+        if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
+            states, address = self._reference.states, get_address(user.key)
+            user.nonces = {rollup: read_account(states[rollup], address).nonce for rollup in self._rules.chain_ids}
+            user.pending = [self._sign(user, sequence + offset) for offset in range(self._rng.randint(1, 3))]
+        if items := tuple(each.item_bytes for each in user.pending if each.bundle.sequence >= sequence):
+            self._rng.choice(self._nodes).submit(self._scheduler.now_us, items)
+        self._scheduler.call_after(self._rng.randint(RETRY_US // 3, RETRY_US), self._submit, user)
+
+    def _sign(self, user: _User, sequence: int) -> SignedBundle:
+        rng, within = self._rng, 0
+        if self._external and rng.random() < 0.3:
+            rollup, kind = rng.choice(self._external), "plain_wrappers"
+            signed = [sign_transaction(self._draw_call(user, rollup), user.key) for _ in range(rng.randint(1, 3))]
+            legs: tuple[Leg, ...] = (make_plain_leg(rollup, signed + signed[:1] * rng.randrange(2), user.payer),)
+        else:
+            legs = self._draw_legs(user)
+            kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
+            if any(leg.rollup in self._rules.executor_sets for leg in legs):
+                within = self._rules.min_decide_within + rng.choice((0, 3, 200))
+        bundle = Bundle(self._rules.chain_id, user.payer, CHANNEL, sequence, 0, FOREVER, within, (), legs)
+        self._kinds[bundle.id] = kind
+        return self._workload.sign_bundle(bundle)
+
+    def _draw_legs(self, user: _User) -> tuple[Leg, ...]:
+        """Return two Ethereum legs, which may exchange a message, and often a leg of operations on a contended key."""
+        rng, chain_ids = self._rng, self._rules.chain_ids
+        source, destination = rng.choices([*self._embedded, *self._external * 2], k=2)
+        first, second = self._draw_call(user, source), self._draw_call(user, destination)
+        messages: dict[int, list[Message]] = {}
+        if rng.random() < 0.4:
+            sent = evm_mailbox.Message(bytes(20), chain_ids[destination], bytes(20), bytes(32), rng.randbytes(40))
+            first = structs.replace(first, to=MAILBOX_ADDRESS, data=encode_send(chain_ids[source], sent))
+            if rng.random() < 0.9:
+                second = structs.replace(second, to=MAILBOX_ADDRESS, data=encode_take(chain_ids[source], sent))
+            messages[0] = [Message(*(sent if rng.random() < 0.9 else sent._replace(payload=b"")))]
+        parts: list[Leg | Transaction] = [first, second]
+        if rng.random() < 0.5 or {source, destination} <= set(self._embedded):
+            failing = (Operation("require_equal", (1, 2)),) * (rng.random() < 0.1)
+            parts.append(make_marked_leg(rng.choice(self._workload.rollups).id, user.payer, "kv/mixed", *failing))
+        binding = compute_binding(self._rules.chain_id, FOREVER, compute_extra(parts), (first, second))
+        parts[:2] = (sign_transaction(add_marker(each, binding), user.key) for each in (first, second))
+        return make_legs(parts, messages, user.payer, FOREVER, self._rules)
+
+    def _draw_call(self, user: _User, rollup: RollupId) -> Transaction:
+        """Return a call that writes a marker, perhaps on the other chain, and sometimes reverts."""
+        rng, chain_ids = self._rng, self._rules.chain_ids
+        to, data = MARKER_CONTRACT, rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.1)
+        if rollup in self._embedded and rng.random() < 0.3:
+            (other,) = set(self._embedded) - {rollup}
+            to, data = CALLS_ADDRESS, encode_crossing(chain_ids[other], data)
+        gas = 2_000_000 if rollup in self._external and rng.random() < 0.5 else 90_000
+        user.nonces[rollup] += 1
+        return Transaction(
+            chain_id=chain_ids[rollup],
+            sender=get_address(user.key),
+            nonce=user.nonces[rollup] - 1,
+            max_fee_per_gas=GENEROUS_FEE,
+            gas=gas,
+            to=to,
+            data=data,
+        )

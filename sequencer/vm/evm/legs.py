@@ -1,0 +1,155 @@
+"""Run the Ethereum legs of a bundle in order, and find the first failure (A32, A36)."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from typing import TypeAlias
+
+from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, IncludedTransaction, Log
+from sequencer.protocol.ethereum.mailbox import read_sent, read_taken
+from sequencer.protocol.ethereum.revert import describe_revert
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, is_delegated, read_account
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
+from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.vm import ChainFinder, EvmVM
+from sequencer.vm.interface import BlockContext, LegFailure
+
+Problem: TypeAlias = tuple[str, str]
+"""A failure code and its explanation."""
+_UNTAKEN = "UNTAKEN_MESSAGE", "no later leg took its message"
+
+
+def run_legs(
+    legs: Sequence[tuple[EvmVM, Transaction]],
+    block: BlockContext,
+    executions: list[Execution],
+    find_chain: ChainFinder | None,
+) -> Sliced[LegFailure | None]:
+    """Run all legs of an admitted item of kind 7, whose messages are found as they are sent.
+
+    The result of each leg that runs is appended to `executions`. After a failure, the caller must revert the writes.
+    """
+    mailbox = Mailbox()
+    for index, (vm, transaction) in enumerate(legs):
+        if index:
+            yield
+        problem = yield from _run_leg(vm, transaction, mailbox, block, executions, find_chain)
+        if problem := problem or mailbox.apply_logs(index, _list_logs(executions[-1])):
+            return _make_failure(vm.rollup.id, index, problem)
+    for index, _ in mailbox.open.values():
+        return _make_failure(legs[index][0].rollup.id, index, _UNTAKEN)
+    return None
+
+
+def run_wrapper(
+    wrapper: Wrapper,
+    vms: Mapping[RollupId, EvmVM],
+    block: BlockContext,
+    executions: list[Execution],
+    find_chain: ChainFinder | None = None,
+) -> Sliced[LegFailure | None]:
+    """Like `run_legs` for those legs of a wrapper that are on `vms`. The other legs send what they declare."""
+    rollups = {vm.rollup.chain_id: rollup for rollup, vm in vms.items()}
+    mailbox, destinations = Mailbox(), dict[bytes, RollupId]()
+    for leg in wrapper.legs:
+        if (vm := vms.get(leg.rollup)) is not None:
+            yield
+            problem = check_sender(vm, leg.transaction)
+            problem = problem or (yield from _run_leg(vm, leg.transaction, mailbox, block, executions, find_chain))
+            if problem := problem or check_sent(leg, _list_logs(executions[-1])):
+                return _make_failure(leg.rollup, leg.position, problem)
+            for key in filter(None, map(read_taken, _list_logs(executions[-1]))):
+                mailbox.open.pop(key, None)
+        for key, message in leg.list_keyed_messages():
+            if message.chain_id in rollups:
+                mailbox.open[key], destinations[key] = (leg.position, message.payload), rollups[message.chain_id]
+    for key, (position, _) in mailbox.open.items():
+        return _make_failure(destinations[key], position, _UNTAKEN)
+    return None
+
+
+def check_deadline(wrapper: Wrapper, rollups: Container[RollupId], block: BlockContext) -> LegFailure | None:
+    """Return the failure of the first leg on `rollups` if the wrapper's `valid_until` has passed."""
+    if (timestamp := block.time_ms // 1_000) <= wrapper.valid_until:
+        return None
+    position, rollup, _, _ = next(leg for leg in wrapper.legs if leg.rollup in rollups)
+    path = f"legs[{position}].conditions[0]"
+    return LegFailure(rollup, "OUTSIDE_TIMES", path, f"a timestamp up to {wrapper.valid_until}", str(timestamp))
+
+
+def check_sent(leg: EthereumLeg, logs: Iterable[Log]) -> Problem | None:
+    """Return a failure unless the leg's logs send exactly the messages that it declares."""
+    declared = [(key, message.payload) for key, message in leg.list_keyed_messages()]
+    if list(filter(None, map(read_sent, logs))) == declared:
+        return None
+    return "MESSAGE_MISMATCH", "the leg sent other messages than the wrapper declares"
+
+
+def check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
+    """Apply the checks that admission applies to an item of kind 7, and that nobody has applied to a wrapper."""
+    account = read_account(vm.state, transaction.sender)
+    if account.code_hash != EMPTY_CODE_HASH and not is_delegated(vm.state, account):
+        return "NOT_EOA", "sender not an eoa"
+    if transaction.max_fee_per_gas < vm.base_fee:
+        fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {vm.base_fee}"
+        return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
+    return None
+
+
+def _run_leg(
+    vm: EvmVM,
+    transaction: Transaction,
+    mailbox: Mailbox,
+    block: BlockContext,
+    executions: list[Execution],
+    find_chain: ChainFinder | None,
+) -> Sliced[Problem | None]:
+    nonce, balance, _ = read_account(vm.state, transaction.sender)
+    if nonce != transaction.nonce:
+        order = "low" if transaction.nonce < nonce else "high"
+        return "NONCE", f"nonce too {order}: next nonce {nonce}, tx nonce {transaction.nonce}"
+    if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
+        return "INSUFFICIENT", describe_funds(transaction, balance, cost)
+    if mailbox.open:
+        vm.inputs.messages[transaction.hash] = dict(mailbox.open)
+    environment, messages = vm.get_environment(block), mailbox.make_transient_storage()
+    execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
+    executions.append(execution)
+    if execution.error == REVERTED:
+        return "REVERT", describe_output(execution.output)
+    return None if execution.error is None else ("HALT", execution.error)
+
+
+def _list_logs(execution: Execution) -> Iterator[Log]:
+    yield from execution.logs
+    for _, logs in execution.remote_logs:
+        yield from logs
+
+
+def _make_failure(rollup: RollupId, position: int, problem: Problem) -> LegFailure:
+    return LegFailure(rollup, problem[0], f"legs[{position}]", "success", problem[1])
+
+
+def make_receipt(
+    item_id: Digest, transaction: Transaction, execution: Execution | None, is_committed: bool, gas: int
+) -> IncludedTransaction:
+    """Return a leg's entry in its block. `execution` is None if the leg did not run."""
+    logs = execution.logs if execution and is_committed else ()
+    revert_data = execution.output[:MAX_REVERT_DATA_BYTES] if execution and execution.error == REVERTED else b""
+    return IncludedTransaction(transaction.raw, transaction.sender, item_id, is_committed, gas, logs, revert_data)
+
+
+def describe_funds(transaction: Transaction, balance: int, cost: int) -> str:
+    """Return geth's message for a sender who lacks wei."""
+    return (
+        f"insufficient funds for gas * price + value: address 0x{transaction.sender.hex()} have {balance} want {cost}"
+    )
+
+
+def describe_output(output: bytes) -> str:
+    """Explain the output of a transaction that reverted."""
+    description = describe_revert(output)
+    return f"{description}: custom error 0x{output[:132].hex()}" if description == REVERTED and output else description
