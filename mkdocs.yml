@@ -116,6 +116,7 @@ nav:
       - specs/l1-contract.md
       - specs/evm.md
       - specs/wrappers.md
+      - specs/directory.md
       - specs/execution-api.md
       - specs/objects.md
       - specs/messages.md

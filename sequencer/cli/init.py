@@ -180,7 +180,9 @@ def init(
     stake_account: Annotated[
         str | None,
         Option(
-            metavar="ACCOUNT", rich_help_panel=MEMBERS_SECTION, help="With --keys: the owner of a validator's stake."
+            metavar="ACCOUNT",
+            rich_help_panel=MEMBERS_SECTION,
+            help="With --keys: the owner of a validator's stake or an executor's seat.",
         ),
     ] = None,
     executes: Annotated[
@@ -324,7 +326,7 @@ def _init_keys(
 ) -> dict[str, object]:
     from sequencer.protocol.chain.genesis import NAME_PATTERN
 
-    if (account is None) == (rollup is None):
+    if account is None and rollup is None:
         raise CommandError("--keys needs either --stake-account for a validator or --executes for an executor")
     if rollup is not None and not NAME_PATTERN.match(rollup):
         raise CommandError(f"--executes {rollup!r}: expected the name of a rollup")

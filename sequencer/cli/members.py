@@ -30,7 +30,7 @@ _LAST_SECOND = 253_402_300_799
 def create_member(
     home: Path, name: str, address: HostPort, account: bytes | None, rollup: str | None, passphrase: bytes | None
 ) -> dict[str, object]:
-    """Generate the keys of an executor of `rollup`, or else of a validator whose stake belongs to `account`."""
+    """Generate the keys of an executor of `rollup`, or else of a validator. `account` owns its seat or stake."""
     from sequencer.node.home.home import MEMBER_FILE, NodeKeys, write_keys
     from sequencer.node.home.member import describe_executor, describe_validator, write_members
     from sequencer.testing.devnet.network import make_validator_keys
@@ -38,7 +38,7 @@ def create_member(
     member: Member
     if rollup is not None:
         keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
-        member = describe_executor(name, address, keys, rollup)
+        member = describe_executor(name, address, keys, rollup, account)
     else:
         assert account is not None
         keys = make_validator_keys(secrets.token_bytes(32), name)

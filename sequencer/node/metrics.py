@@ -20,7 +20,6 @@ from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.rpc.node_backend import describe_rollups, describe_state_usage
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.node_store import NodeStore
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items import inbox
 from sequencer.replica.replica import Replica
 
@@ -29,7 +28,6 @@ from sequencer.replica.replica import Replica
 class NodeCollector(Collector):
     """Reads gauges and event counters from a running node. Must be called on the event loop."""
 
-    genesis: Genesis
     replica: Replica
     driver: Driver
     store: NodeStore
@@ -73,7 +71,7 @@ class NodeCollector(Collector):
         if (archive := self.store.archive) is not None:
             description = "Height from which the archive has every state."
             yield GaugeMetricFamily("sequencer_archive_first_height", description, archive.heights.start)
-        if self.genesis.l1 is not None:
+        if self.replica.engine.genesis.l1 is not None:
             yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
@@ -88,7 +86,7 @@ class NodeCollector(Collector):
             yield GaugeMetricFamily(f"sequencer_l1_{name}", description, value)
 
     def _collect_rollups(self) -> Iterator[Metric]:
-        statuses = describe_rollups(self.genesis, self.replica.engine, self.replica.engine.height)
+        statuses = describe_rollups(self.replica.engine.genesis, self.replica.engine, self.replica.engine.height)
         rollups = {status.name: status for status in statuses}
         resolved = {name: status.resolved_height for name, status in rollups.items()}
         suspended = {name: status.is_suspended for name, status in rollups.items()}
@@ -96,11 +94,11 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
-        usage = describe_state_usage(self.genesis, self.replica.engine)
+        usage = describe_state_usage(self.replica.engine.genesis, self.replica.engine)
         sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
-        evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
+        evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.is_embedded_evm]
         base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
 

@@ -54,7 +54,7 @@ from sequencer.node.stop_record import StopRecord
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.replica.config import ReplicaConfig
@@ -231,12 +231,16 @@ async def _run_services(
 ) -> None:
     genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
     followers = FollowerServer(network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids))
-    gossip = GossipBatcher(network)
-    verdicts = VerdictGossip(network, hooks.transform_votes)
+
+    def get_rules() -> ItemRules:
+        return replica.engine.genesis.item_rules
+
+    gossip = GossipBatcher(network, get_rules=get_rules)
+    verdicts = VerdictGossip(network, hooks.transform_votes, get_rules)
     directory = PeerDirectory(home)
     router = MessageRouter(
         network,
-        genesis,
+        lambda: replica.engine.genesis,
         directory=directory,
         membership=replica.membership,
         is_item_wanted=replica.wants_gossiped_item,
@@ -247,11 +251,9 @@ async def _run_services(
     )
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
-    driver = Driver(
-        core, store, publisher, genesis.item_rules, verify_ed25519, registry, network.coalesce, hooks.get_time_ns
-    )
+    driver = Driver(core, store, publisher, get_rules, verify_ed25519, registry, network.coalesce, hooks.get_time_ns)
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
-    registry.register(NodeCollector(genesis, replica, driver, store, network, followers, counters))
+    registry.register(NodeCollector(replica, driver, store, network, followers, counters))
     bridge = BridgeService(home, replica, store, registry, log)
     health = HealthMonitor(
         genesis,
@@ -264,14 +266,13 @@ async def _run_services(
     registry.register(health)
     backend = NodeBackend(
         config.name,
-        genesis,
         replica,
         driver,
         publisher,
         store.reader,
         health=health,
         durability=config.storage.durability,
-        executes=None if identity is None else identity.rollup,
+        executes=None if identity is None else config.executor.rollup,
         accounts=home.accounts,
         l1_reader=bridge.reader,
         get_dial_errors=lambda: network.get_statistics().dial_errors,
@@ -293,7 +294,7 @@ async def _run_services(
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
-            partial(_log_disputes, genesis, replica, publisher),
+            partial(_log_disputes, replica, publisher),
             health.run,
             partial(bridge.run, driver.event_queue.put_nowait),
             partial(_maintain_store, store, log),
@@ -311,12 +312,12 @@ async def _run_services(
         task_status.started(addresses)
 
 
-async def _log_disputes(genesis: Genesis, replica: Replica, publisher: Publisher) -> None:
+async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
     """Log each false executor certificate once per run, including those found before a restart (A12)."""
     logged = 0
     while True:
         for dispute in replica.engine.disputes[logged:]:
-            publisher.on_alarm(dispute.describe(genesis))
+            publisher.on_alarm(dispute.describe(replica.engine.genesis))
             logged += 1
         await publisher.wait_for_update(publisher.update_count)
 

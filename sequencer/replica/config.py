@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.crypto.signatures import Verifier
@@ -26,6 +26,7 @@ class ReplicaConfig:
     """The settings of a replica. Only its keys can change while it runs."""
 
     genesis: Genesis
+    """It need not list the rollups that have registered. The engine's genesis does."""
     keys: tuple[PrivateKeys, ...]
     """A validator's keys, or none on a full node. It has several while it rotates them."""
     verifier: Verifier
@@ -38,7 +39,7 @@ class ReplicaConfig:
     """If false, the leader proposes only batches that a quorum is known to hold (P2)."""
     is_rollback_checked: bool = True
     """If false, the validator keeps signing when its key is used elsewhere, as a Byzantine one would (D3)."""
-    cached_check: Callable[[bytes], CheckedItem] | None = None
+    cached_check: Callable[[bytes, ItemRules], CheckedItem] | None = None
     """A memoized replacement for the stateless item checks, used when replaying stored blocks."""
     executor: ExecutorIdentity | None = None
     """Set if this full node is an executor of an external rollup (A9)."""
@@ -92,8 +93,8 @@ class ReplicaConfig:
             problems.append(f"l1.pem does not match {registered}, so no L1 checkpoints are signed")
         return "; ".join((*problems, "restore the key file and restart, or register new keys")) if problems else None
 
-    def check_item(self, item: bytes, *, is_verified: bool = False) -> CheckedItem:
+    def check_item(self, item: bytes, rules: ItemRules, *, is_verified: bool = False) -> CheckedItem:
         """Decode a stored item and apply the stateless checks, including its signatures unless `is_verified` (A3)."""
         if self.cached_check is not None:
-            return self.cached_check(item)
-        return check_item(item, self.genesis.item_rules, (lambda *_: True) if is_verified else self.verifier)
+            return self.cached_check(item, rules)
+        return check_item(item, rules, (lambda *_: True) if is_verified else self.verifier)

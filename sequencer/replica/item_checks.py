@@ -150,7 +150,10 @@ class ItemChecks:
             self._batched.pop(item, None)
 
     def release_all(self) -> None:
-        """Evict all batches, because a snapshot or a new epoch has replaced the lanes that would release them."""
+        """Evict all batches, because a snapshot or a new epoch has replaced the lanes that would release them.
+
+        This also expires the results that depend on the previous epoch's directory (A50).
+        """
         self._waiting.clear()
         for digest in [*self._ahead, *self._batches]:
             self.release(digest)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
+from functools import partial
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.batch import decode_payload
@@ -94,7 +95,8 @@ def execute_block(
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
     # Decrypted items shift the indices of all others (H8).
     end = 0 if block.shares else next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
-    checked = [(item, config.check_item(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
+    check = partial(config.check_item, rules=engine.genesis.item_rules)
+    checked = [(item, check(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
     engine.begin(block.header, checked, config.verifier)
     return engine.complete(block.shares)
 

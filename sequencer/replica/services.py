@@ -35,7 +35,7 @@ class Services:
         self, config: ReplicaConfig, follower: CommitteeFollower, engine: ExecutionEngine, committee: Committee
     ) -> None:
         """Create the services without a lane. `bind` must be called before they are used."""
-        genesis, size, index = config.genesis, committee.size, config.find_member(committee)[0]
+        genesis, size, index = engine.genesis, committee.size, config.find_member(committee)[0]
         self.follower = follower
         self._has_l1 = genesis.l1 is not None
         self.mempool = Mempool(
@@ -48,7 +48,7 @@ class Services:
         max_lag = genesis.parameters.max_delivery_lag
         self.relay = MessageRelay(engine.outboxes, genesis.item_rules.executor_sets, self._delivery_inclusion, max_lag)
         self.attestations = AttestationExchange(
-            genesis, config.verifier, bool(config.keys), config.executor, engine, self._certificate_inclusion
+            config.verifier, bool(config.keys), config.executor, engine, self._certificate_inclusion
         )
         executed = read_inbox_position(engine.get_system_value)
         self.inbox = InboxRelay(genesis.chain_id, committee, config.verifier, executed)
@@ -67,7 +67,7 @@ class Services:
 
     def rebind(self, engine: ExecutionEngine, committee: Committee) -> None:
         """Forget what belonged to the previous epoch's components. `bind` must follow."""
-        self.relay.rebind(engine.outboxes)
+        self.relay.rebind(engine.outboxes, engine.genesis.item_rules.executor_sets)
         self.attestations.rebind(engine)
         self.checks.release_all()
         self.block_sync.rebind(committee)

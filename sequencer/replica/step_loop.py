@@ -127,7 +127,7 @@ class StepLoop:
     def _must_await_execution(self, lag: int, now: Instant) -> bool:
         """Return whether further blocks would use up deadlines that executors have no chance to meet (O1)."""
         epoch = self._epoch
-        if not epoch.config.genesis.item_rules.executor_sets:
+        if not epoch.engine.genesis.item_rules.executor_sets:
             return False
         evm_lag = lag - self._count_certified_ahead() if epoch.pipeline.is_busy_with_evm else 0
         return self._services.executor_delay.must_wait(evm_lag, bool(epoch.engine.pending), now.mono_ms)

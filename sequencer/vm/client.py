@@ -76,7 +76,7 @@ class ClientVM(BuiltinVM):
     """Appends a block for each bundle. The bundle's first leg on the rollup stands for all its legs there."""
 
     def __init__(self, rollup: RollupId, results: ResultCache, state: StateTree) -> None:
-        super().__init__({}, (), state)
+        super().__init__({}, {}, state)
         self.results = results
         """Shared by all VMs of one engine."""
         self.missing: tuple[Digest, list[ExecuteBlock]] | None = None

@@ -24,7 +24,7 @@ from sequencer.protocol.items.bundle import (
     validate_name,
 )
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
-from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, RollupId
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree, Writes
 from sequencer.vm.builtin import transfer
 from sequencer.vm.builtin.context import LegContext, OperationFunction, OperationTable, Revert, Value
@@ -82,7 +82,7 @@ class TableVM(BuiltinVM):
         self,
         operations: OperationTable,
         dynamic_operations: Collection[str],
-        destinations: Collection[RollupId],
+        destinations: Mapping[RollupId, Height],
         state: StateTree,
     ) -> None:
         super().__init__(operations, destinations, state)

@@ -63,7 +63,7 @@ def make_vm_factories(
 def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) -> VMFactory:
     """Return the factory of one rollup's VM. Raise `LocalError` if the definition does not match the genesis."""
     check_version(definition, rollup)
-    destinations = frozenset(each.id for each in genesis.rollups if has_balances(each))
+    destinations = {each.id: genesis.get_first_height(each.id) for each in genesis.rollups if has_balances(each)}
     if definition.make_factory is not None:
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:

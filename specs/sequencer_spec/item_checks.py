@@ -20,6 +20,7 @@ from sequencer_spec.types.attestation import (
 )
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
 from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis
 from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
@@ -61,7 +62,7 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             check_bundle(signed.bundle, genesis)
             _check_signatures(signed.bundle.signers, signed.bundle.signing_bytes, signed.signatures)
             if signed.bundle.is_system:
-                _check_staking_argument(signed.bundle, genesis)
+                _check_system_argument(signed.bundle, genesis)
             return signed
         case 2 | 3 | 4:
             layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap], ExecutorSignatures]
@@ -88,14 +89,18 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             return bundle
 
 
-def _check_staking_argument(bundle: Bundle, genesis: Genesis) -> None:
-    """K2, K3."""
+def _check_system_argument(bundle: Bundle, genesis: Genesis) -> None:
+    """K2, K3, A51, A52."""
     name, arguments = bundle.legs[0].operations[0].name, bundle.legs[0].operations[0].arguments
-    if name not in ("set_keys", "accuse"):
+    if name not in ("set_keys", "accuse", "register", "set_executor"):
         return
     (data,) = convert(arguments, tuple[bytes])
     if name == "accuse":
         _check_offence(decode(data, Offence), genesis)
+    elif name == "register":
+        decode(data, RollupRequest)
+    elif name == "set_executor":
+        _check_verifies(partial(decode(data, ExecutorKey).verify, genesis.chain_id, bundle.payer))
     else:
         _check_verifies(partial(decode(data, Registration).verify, genesis.chain_id, bundle.payer))
 

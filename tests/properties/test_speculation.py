@@ -46,9 +46,7 @@ class CheckedExecutors:
         self._nodes = {
             rollup: ExecutionNode(generator.genesis, (rollup,)) for rollup in sorted(generator.config.external)
         }
-        self._speculations = {
-            rollup: Speculation(generator.genesis, node.engine, rollup) for rollup, node in self._nodes.items()
-        }
+        self._speculations = {rollup: Speculation(node.engine, rollup) for rollup, node in self._nodes.items()}
         self.counts: Counter[str] = Counter()
         generator.listeners.append(self._on_block)
 

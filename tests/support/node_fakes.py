@@ -182,4 +182,4 @@ def make_send(number: int) -> Send:
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
-    return Driver(core, store, sink, rules, lambda key, message, signature: True, CollectorRegistry(), nullcontext)
+    return Driver(core, store, sink, lambda: rules, lambda *_: True, CollectorRegistry(), nullcontext)

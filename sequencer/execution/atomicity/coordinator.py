@@ -110,7 +110,8 @@ class Coordinator:
         tables = (self._table, self._window, self._decisions)
         self._admission = AdmissionChecks(self._config, block, system, *tables)
         self._forced_admission = AdmissionChecks(self._forced_config, block, system, *tables)
-        self.runner.begin({**vms, SYSTEM_NAMESPACE: SystemVM(system, self._config.staking)})
+        system_vm = SystemVM(system, self._config.staking, self._config.directory_operations)
+        self.runner.begin({**vms, SYSTEM_NAMESPACE: system_vm})
         self.evm = EvmRunner(self._config, block, system, vms)
         self.controller: Controller | None = None
         """Set on a development network."""

@@ -21,6 +21,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
+from sequencer.vm.builtin.context import OperationTable
 from sequencer.vm.evaluation import Evaluation
 from sequencer.vm.interface import VMFactory
 
@@ -53,6 +54,8 @@ class ExecutionConfig:
     """Whether the EVM rollups follow the rules of a development network (A43)."""
     gas_parameters: Mapping[RollupId, Parameters] = field(default_factory=dict)
     """The parameters of each rollup that has a gas rate of its own (A36)."""
+    directory_operations: OperationTable = field(default_factory=dict)
+    """The system operations that register rollups and set executors' keys (A51, A52)."""
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
 

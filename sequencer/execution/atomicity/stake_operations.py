@@ -64,7 +64,7 @@ def _unbond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ..
 
 
 def _set_keys(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
-    registration = _parse_encoded(arguments, Registration)
+    registration = parse_encoded(arguments, Registration)
     _check_allowed(rules, context.signer)
     _read_unslashed(context)
     register(context.journal, context.signer, registration)
@@ -79,7 +79,7 @@ def _unjail(rules: StakingRules, context: LegContext, arguments: tuple[Value, ..
 
 
 def _accuse(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
-    accusation = Accusation(context.signer, _parse_encoded(arguments, Offence))
+    accusation = Accusation(context.signer, parse_encoded(arguments, Offence))
     if rejection := _slash_and_reward(context.journal, accusation, context.block, rules):
         if rejection.reason is Reason.DUPLICATE:
             raise Revert("SLASHED", "an offender that still has stake", "already slashed")
@@ -98,7 +98,7 @@ def _read_unslashed(context: LegContext) -> ledger.Stake:
     return stake
 
 
-def _parse_encoded(arguments: tuple[Value, ...], schema: object) -> Any:
+def parse_encoded(arguments: tuple[Value, ...], schema: object) -> Any:
     """Decode the only argument. This can fail only in a dry run, which skips `check_item`."""
     expect_count(arguments, 1)
     try:

@@ -10,14 +10,18 @@ exit either happens at most once per entry that the quota has admitted, or has a
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
 from sequencer.execution.staking import ledger
+from sequencer.protocol.chain.directory import ExecutorKey, SeatKeys, make_seat_key
 from sequencer.protocol.chain.staking import KeyRole
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.items.assets import WITHDRAWN_PREFIX, make_fee_balance_key
-from sequencer.protocol.items.bundle import SET_EXIT, SET_KEYS, UNBOND, UNJAIL, WITHDRAW, Bundle
+from sequencer.protocol.items.bundle import SET_EXECUTOR, SET_EXIT, SET_KEYS, UNBOND, UNJAIL, WITHDRAW, Argument, Bundle
 from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -27,7 +31,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM
 
-EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, UNJAIL})
+EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL})
 LARGE_WITHDRAWAL_GWEI = 1_000_000
 """0.001 ether. For each payee of this amount, an attacker loses the ether or pays for a claim on the L1."""
 SMALL_WITHDRAWAL_DIVISOR = 16
@@ -100,15 +104,27 @@ def is_system_exit(system: Journal, bundle: Bundle) -> bool:
     """Return whether all growth of a system item that is about to run is an exit.
 
     Key records are never deleted, so `set_keys` is an exit only if it replaces a consensus key that has been elected.
-    An account can therefore use it once per epoch in which it wins a seat.
+    An account can therefore use it once per epoch in which it wins a seat. Likewise `set_executor` is an exit once per
+    epoch and seat.
     """
-    name = bundle.legs[0].operations[0].name
+    name, arguments = bundle.legs[0].operations[0].name, bundle.legs[0].operations[0].arguments
+    if name == SET_EXECUTOR:
+        return _is_first_change(system, arguments)
     if name != SET_KEYS:
         return name in EXIT_OPERATIONS
     if (validator := ledger.read_validator(system.get, bundle.payer)) is None:
         return False
     record = ledger.read_key_record(system.get, ledger.make_record_key(KeyRole.CONSENSUS, validator.public_key))
     return record is not None and record.end_epoch > 0
+
+
+def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
+    """Return whether the seat that `set_executor` names has had no new key in this epoch."""
+    with suppress(DecodeError):  # Only a dry run can skip the stateless checks.
+        new = decode(b"".join(each for each in arguments if isinstance(each, bytes)), ExecutorKey, "key")
+        seat, epoch = system.get(make_seat_key(new.rollup, new.seat)), system.get_amount(ledger.EPOCH_KEY)
+        return not isinstance(seat, bytes) or SeatKeys.from_bytes(seat).first_epoch <= epoch
+    return False
 
 
 def check_prepaid_room(bundle: Bundle, read_amount: Callable[[str], int], quotas: Quotas) -> Rejection | None:

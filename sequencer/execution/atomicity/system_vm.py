@@ -16,6 +16,7 @@ from sequencer.protocol.results.claims import EXIT_PREFIX
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import (
     LegContext,
+    OperationTable,
     Revert,
     Value,
     expect_count,
@@ -51,9 +52,9 @@ def _mark_control(context: LegContext, arguments: tuple[Value, ...]) -> None:
 class SystemVM(BuiltinVM):
     """Runs system operations on the journal in which the coordinator also records fees and sequence numbers."""
 
-    def __init__(self, system: Journal, staking: StakingRules) -> None:
+    def __init__(self, system: Journal, staking: StakingRules, directory_operations: OperationTable) -> None:
         operations = {PAY: pay, SET_EXIT: set_exit, CONTROL: _mark_control, **make_stake_operations(staking)}
-        super().__init__(operations, (), system.base)
+        super().__init__({**operations, **directory_operations}, {}, system.base)
         self._journal = system
 
     def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:

@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
+from sequencer.execution.atomicity.directory import make_directory_operations, read_amended_genesis
 from sequencer.execution.atomicity.dry_run import DryRunResult
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_table import restore_table
@@ -32,7 +33,7 @@ from sequencer.execution.engine.decryption import DecryptionRound
 from sequencer.execution.engine.epoch_end import read_bridge_state
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.executed_state import ExecutedState
-from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.execution.engine.genesis_state import make_genesis_states, make_initial_state
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
@@ -88,15 +89,16 @@ def make_execution_config(
         0 if genesis.l1 is None else genesis.l1.first_epoch,
         genesis.is_development,
         {each.id: each.apply_gas_rate(genesis.parameters) for each in genesis.rollups if each.gas_per_second},
+        make_directory_operations(genesis),
     )
 
 
 def select_states(
     config: ExecutionConfig, states: Mapping[RollupId, StateTree], external_rollups: Collection[RollupId]
 ) -> Mapping[RollupId, StateTree]:
-    """Drop the states of the external rollups that this node does not execute."""
+    """Drop the states of the external rollups that this node does not execute. Its own may be yet to register."""
     for rollup in sorted(external_rollups):
-        if not config.is_external.get(rollup, False):
+        if not config.is_external.get(rollup, rollup > max(config.is_external)):
             raise LocalError(f"rollup {rollup} is not an external rollup of this network")
     return {
         key: state for key, state in states.items() if not config.is_external.get(key, False) or key in external_rollups
@@ -124,6 +126,7 @@ class ExecutionEngine(ExecutedState):
         Raises:
             LocalError: The initial state is invalid, a VM is unknown, or a listed rollup is not external.
         """
+        genesis = genesis.original
         config = make_execution_config(genesis, external_rollups, vms)
         states = make_genesis_states(genesis, inherited_state)
         entries = make_genesis_execution_entries(states)
@@ -132,7 +135,7 @@ class ExecutionEngine(ExecutedState):
         local_entries = {entry.namespace: entry for entry in entries if entry.namespace in external_rollups}
         version = StateVersion(genesis.header, commitment, entries, local_states, (), local_entries)
         audits = dict.fromkeys(sorted(external_rollups), AuditRecord())
-        self._set_up(genesis, config, version, (DecidedHeight(commitment, ()),), external_rollups, audits)
+        self._set_up(genesis, vms, config, version, (DecidedHeight(commitment, ()),), external_rollups, audits)
 
     @classmethod
     def restore(
@@ -155,9 +158,10 @@ class ExecutionEngine(ExecutedState):
         states.update({each.rollup: each.state for each in external if each.state is not None})
         audits = {each.rollup: each.audit for each in external}
         version = StateVersion(header, decoded.decided[-1].commitment, entries, states, decoded.pending, {})
-        engine = cls.__new__(cls)
+        engine, genesis = cls.__new__(cls), read_amended_genesis(version.system.get, genesis)
         engine._set_up(
             genesis,
+            vms,
             make_execution_config(genesis, external_rollups, vms),
             version,
             decoded.decided,
@@ -169,6 +173,7 @@ class ExecutionEngine(ExecutedState):
     def _set_up(
         self,
         genesis: Genesis,
+        vms: Mapping[str, VMDefinition],
         config: ExecutionConfig,
         version: StateVersion,
         decided: Iterable[DecidedHeight],
@@ -176,7 +181,9 @@ class ExecutionEngine(ExecutedState):
         audits: Mapping[RollupId, AuditRecord],
     ) -> None:
         super().__init__(config, version, decided, external_rollups)
-        self._genesis = genesis
+        self.genesis = genesis
+        """The genesis with the directory under which the next block runs (A50)."""
+        self._vms = vms
         self.committees = CommitteeCache(genesis, self.get_system_value)
         """The committees of the latest block's epoch and of those next to it."""
         self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
@@ -225,7 +232,7 @@ class ExecutionEngine(ExecutedState):
 
     def get_epoch_start(self, epoch: Epoch) -> EpochStart:
         """Return where the epoch of the latest block started, or the next epoch if that block is a closing one."""
-        return read_epoch_start(self.get_system_value, self._genesis, epoch)
+        return read_epoch_start(self.get_system_value, self.genesis, epoch)
 
     def get_bridge_state(self) -> BridgeState:
         """Return what the L1 checkpoint reports. The latest block must be a closing one (B1)."""
@@ -289,7 +296,7 @@ class ExecutionEngine(ExecutedState):
             raise LocalError(f"block of height {header.height} is not a child of the executed height {self.height}")
         states, vms = self._latest.states, self.create_vms()
         self._run = BlockRun(
-            self._genesis, self._coordinator, self.outboxes, states, vms, header, items, self.committees, verifier
+            self.genesis, self._coordinator, self.outboxes, states, vms, header, items, self.committees, verifier
         )
         self._backlog_work = self._coordinator.get_unresolved_work()
 
@@ -331,7 +338,8 @@ class ExecutionEngine(ExecutedState):
         run.end()
         outcomes = run.leaves.get_outcomes()
         sealed = tuple([block for vm in self._coordinator.evm.vms.values() for block in vm.sealed])
-        version = self._make_version(run, sealed)
+        genesis = read_amended_genesis(run.states[SYSTEM_NAMESPACE].get, self.genesis)
+        version = self._make_version(run, sealed, genesis)
         for rollup, vm in self._coordinator.evm.vms.items():
             if len(vm.sealed) == 1:
                 self.evm_histories[rollup].append(version.states[rollup], vm.inputs, run.header.height)
@@ -345,11 +353,13 @@ class ExecutionEngine(ExecutedState):
             self.header.get_base(len(run.header.cut)),
             run.header,
             bool(outcomes),
-            self._genesis.parameters.commitment_interval_ms,
+            self.genesis.parameters.commitment_interval_ms,
         )
         decided = self._coordinator.decided
         self._advance(version, DecidedHeight(version.commitment, outcomes), decided)
         self._run = self.claims = None
+        if genesis is not self.genesis:
+            self._follow_directory(genesis)
         if run.claims is not None:
             deposits = self.prove_state(self.height, SYSTEM_NAMESPACE, ETHER_DEPOSITED_KEY)
             self.claims = EpochClaims(run.header.epoch, self.height, run.claims.assets, deposits)
@@ -369,6 +379,28 @@ class ExecutionEngine(ExecutedState):
             tuple([each.item_bytes for each in run.plaintexts]),
         )
 
+    def _follow_directory(self, genesis: Genesis) -> None:
+        """Switch to the next epoch's directory. New rollups need the same preparations as a restore."""
+        has_new_rollups, self.genesis = len(genesis.rollups) > len(self.genesis.rollups), genesis
+        if has_new_rollups:
+            self._config = make_execution_config(genesis, self._external_rollups, self._vms)
+            self._add_evm_histories(is_restored=False)
+            self.outboxes.add_rollups(self._latest.states, self._config.is_external)
+            self._coordinator, self._scratch_height = self._make_coordinator(), self.height
+            self._coordinator.resume()
+
+    def _start_rollups(self, run: BlockRun, genesis: Genesis) -> dict[RollupId, ExecutionEntry]:
+        """Add the states of the rollups that start after this block, and return their first entries (A53)."""
+        entries = {}
+        for rollup in () if genesis is self.genesis else genesis.rollups:
+            if rollup.id not in self._config.names:
+                state = make_initial_state(genesis, rollup, dict(rollup.state))
+                height = 0 if rollup.executors else run.header.height
+                entries[rollup.id] = ExecutionEntry(rollup.id, height, state.root, EMPTY_ROOT, EMPTY_ROOT)
+                if not rollup.executors or rollup.id in self._external_rollups:
+                    run.states[rollup.id] = state
+        return entries
+
     def _record_external_blocks(self, run: BlockRun) -> tuple[EvmBlock, ...]:
         """Return the blocks that this executor has sealed, after adding them to its rollup's history (A47)."""
         sealed = [each for vm in run.vms.values() if isinstance(vm, ExternalEvmVM) for each in vm.sealed]
@@ -376,7 +408,7 @@ class ExecutionEngine(ExecutedState):
             self.evm_histories[block.rollup].append(state, inputs, run.header.height)
         return tuple(each.block for each in sealed)
 
-    def _make_version(self, run: BlockRun, sealed: Sequence[EvmBlock]) -> StateVersion:
+    def _make_version(self, run: BlockRun, sealed: Sequence[EvmBlock], genesis: Genesis) -> StateVersion:
         """Compute the block's roots. A frozen rollup's state is dropped so that it is never served (A12)."""
         coordinator, states = self._coordinator, run.states
         for rollup in coordinator.runner.frozen:
@@ -385,11 +417,11 @@ class ExecutionEngine(ExecutedState):
         for block in sealed:
             computed[block.rollup] = computed[block.rollup]._replace(receipt_root=block.hash)
         # All nodes must compute the same exec_root, so even an executor uses its rollup's certified entry.
-        committed = {**computed, **coordinator.certified_entries}
+        committed = {**computed, **coordinator.certified_entries, **self._start_rollups(run, genesis)}
         entries = tuple([committed[namespace] for namespace in sorted(committed)])
         pending, batch_root = coordinator.get_pending_records(), run.leaves.compute_batch_root()
         commitment = make_commitment(
-            self._genesis,
+            self.genesis,
             run.header,
             self.commitment.digest,
             batch_root,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.directory import record_directory
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
 from sequencer.execution.staking.committees import ReadState, record_epoch_end
@@ -20,9 +21,10 @@ ETHER_CLAIMS_KEY = "ether_claims"
 
 
 def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal) -> None:
-    """Elect the committee after the next one."""
+    """Elect the committee after the next one, and fix the next epoch's directory."""
     record_epoch_end(system, closing, elect(system, genesis, closing))
     pay_out_unbonded(system, closing.time_ms, get_staking_rules(genesis))
+    record_directory(system, genesis, closing)
 
 
 def record_ether_claims(genesis: Genesis, system: Journal, assets: tuple[AssetClaims, ...]) -> None:

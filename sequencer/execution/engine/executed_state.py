@@ -72,12 +72,15 @@ class ExecutedState:
             self._window.append(height)
         self._explanations = ExplanationTable()
         self._admission_runner: EvmRunner | None = None
-        self.evm_histories = {
-            rollup: EvmHistory(state, self.height, self.height > 0)
-            for rollup, state in version.states.items()
-            if rollup != SYSTEM_NAMESPACE and isinstance(config.vm_factories[rollup](state), EvmVM | ExternalEvmVM)
-        }
-        """The recent states of each embedded EVM rollup."""
+        self.evm_histories: dict[RollupId, EvmHistory] = {}
+        """The recent states of each EVM rollup that this node executes."""
+        self._add_evm_histories(is_restored=self.height > 0)
+
+    def _add_evm_histories(self, is_restored: bool) -> None:
+        for rollup in sorted(self.local_rollups - self.evm_histories.keys()):
+            state = self.get_state(rollup)
+            if isinstance(self._config.vm_factories[rollup](state), EvmVM | ExternalEvmVM):
+                self.evm_histories[rollup] = EvmHistory(state, self.height, is_restored)
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
         """Publish the next height."""
@@ -134,7 +137,8 @@ class ExecutedState:
 
     def is_frozen(self, rollup: RollupId) -> bool:
         """Return whether this node should execute the rollup but lacks a valid state for it (A12)."""
-        return rollup in self._contradicted or (rollup in self._external_rollups and rollup not in self._latest.states)
+        is_expected = rollup in self._external_rollups and rollup in self._config.names
+        return rollup in self._contradicted or (is_expected and rollup not in self._latest.states)
 
     def is_suspended(self, rollup: RollupId) -> bool:
         """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13)."""

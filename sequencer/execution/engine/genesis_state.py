@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_stakes
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis
+from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
@@ -36,11 +36,14 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
     sizes = {each: sum(measure_entry(*entry) for entry in entries[each].items()) for each in genesis.state_quotas}
     system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
     system.update(make_genesis_stakes(genesis) + make_genesis_reserves(genesis))
-    states = {namespace: build_tree(each.items()) for namespace, each in sorted(entries.items())}
-    for rollup in genesis.rollups:
-        if rollup.vm == EVM_VM:
-            states[rollup.id] = seal_genesis(states[rollup.id], rollup, genesis)
-    return states
+    states = {rollup.id: make_initial_state(genesis, rollup, entries[rollup.id]) for rollup in genesis.rollups}
+    return {SYSTEM_NAMESPACE: build_tree(system.items()), **states}
+
+
+def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, StateValue]) -> StateTree:
+    """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
+    state = build_tree(entries.items())
+    return seal_genesis(state, rollup, genesis) if rollup.vm == EVM_VM else state
 
 
 def deduct_stakes(genesis: Genesis, inherited: States) -> dict[str, StateValue]:

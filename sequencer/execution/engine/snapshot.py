@@ -19,6 +19,7 @@ from msgspec import Meta
 
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
+from sequencer.execution.atomicity.directory import read_amended_genesis
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.protocol.chain.block import BlockHeader
@@ -178,6 +179,8 @@ def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesi
         return "pending: the items do not match pending_root"
     if any(earlier.position >= later.position for earlier, later in pairwise(snapshot.pending)):
         return "pending.position: the items are not in log order"
+    if (system := snapshot.namespaces[0].state) is not None:
+        genesis = read_amended_genesis(system.get, genesis)
     without_state = [namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None]
     if without_state != [rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL]:
         return "namespaces.state: must be omitted for exactly the external rollups"

@@ -134,6 +134,12 @@ class OutboxTracker:
         self.height = height
         """The latest finished height."""
 
+    def add_rollups(self, states: Mapping[RollupId, StateTree], is_external: Mapping[RollupId, bool]) -> None:
+        """Track the rollups among `states` that have just started, and so have sent nothing (A53)."""
+        self._is_external = is_external
+        for rollup in sorted(states.keys() - self._outboxes.keys() - {SYSTEM_NAMESPACE}):
+            self._outboxes[rollup] = Outbox(())
+
     def apply_writes(self, rollup: RollupId, writes: Writes) -> None:
         """Update a rollup's outbox from its committed writes."""
         for key, value in writes.items():

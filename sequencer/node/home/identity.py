@@ -78,7 +78,7 @@ def make_network_config(home: Home, validators: Sequence[Validator] | None = Non
         peers=tuple(peers.values()),
         allowed_peer_ids=frozenset(config.p2p.allowed_peer_ids),
         is_gossip_enabled=config.p2p.gossip,
-        is_verdict_gossip_enabled=any(rollup.executors for rollup in genesis.rollups),
+        is_verdict_gossip_enabled=True,  # An external rollup can register at any time.
         limits=config.p2p.limits,
     )
 

@@ -66,10 +66,12 @@ class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"
     public_key: Hex32
     hosts: tuple[str]
     """The peer id of its only host."""
+    stake_account: Hex32 | None = None
+    """The account that owns its seat and can replace its key. None stands for the account of that key."""
 
     def to_genesis(self) -> GenesisExecutor:
         """Return its entry in the genesis."""
-        return GenesisExecutor(self.name, self.public_key)
+        return GenesisExecutor(self.name, self.public_key, self.stake_account)
 
     def check(self) -> None:
         """Raise `ValueError` for a fault that the validation of a genesis would miss."""
@@ -86,11 +88,13 @@ def describe_validator(name: str, address: HostPort | None, keys: NodeKeys, acco
     return ValidatorMember(name, str(address or ""), *public, (ids["votes"], ids["data"], ids["open"]))
 
 
-def describe_executor(name: str, address: HostPort, keys: NodeKeys, rollup: str) -> ExecutorMember:
+def describe_executor(
+    name: str, address: HostPort, keys: NodeKeys, rollup: str, stake_account: Address | None = None
+) -> ExecutorMember:
     """Return the public part of an executor's keys."""
     assert keys.executor is not None
     public = (make_gateway_signer(keys).public_key, Ed25519Signer(keys.executor).public_key)
-    return ExecutorMember(name, str(address), rollup, *public, (compute_peer_ids(keys)["open"],))
+    return ExecutorMember(name, str(address), rollup, *public, (compute_peer_ids(keys)["open"],), stake_account)
 
 
 def write_members(path: Path, members: Sequence[Member]) -> None:

@@ -1,8 +1,9 @@
 """Batch transactions or executor votes into gossip messages, and validate the transactions of other nodes.
 
 Each gossip message costs every node milliseconds of CPU time, so entries travel together in one message: a canonical
-array of byte strings, the first of which is a timestamp. Publishing is best effort. Entries that do not fit into the
-queue are dropped, and the replica retransmits them if they are still needed.
+array of byte strings, the first of which is a timestamp and names the directory. Publishing is best effort. Entries
+that do not fit into the queue
+ are dropped, and the replica retransmits them if they are still needed.
 
 Their votes are signed execution results.
 """
@@ -35,13 +36,19 @@ MAX_GOSSIP_ENTRIES = 4_096
 ITEM_OVERHEAD_BYTES = 5
 """The largest MessagePack length prefix of an entry or of the array."""
 TIME_BYTES = 8
+DIRECTORY_BYTES = 6
+"""The length of the prefix of a directory's hash that follows the timestamp, once the directory has changed."""
 MAX_HEADER_BYTES = 16
-"""Space reserved for the encoded timestamp."""
+"""Space reserved for the encoded timestamp and directory."""
 MAX_ENTRIES_BYTES = MAX_GOSSIP_BYTES - ITEM_OVERHEAD_BYTES - MAX_HEADER_BYTES
 MAX_WAITING_BYTES = 1 << 20
 """The capacity of the queue of unpublished entries."""
 CHECK_SLICE_SECONDS = 0.001
 """After checking items for this long, a task yields so that votes do not wait for a whole message."""
+
+
+class OtherDirectoryError(Exception):
+    """The sender is in an epoch with other rollups or keys, so an entry that fails here may be valid there (A50)."""
 
 
 class GossipBatcher:
@@ -53,18 +60,21 @@ class GossipBatcher:
         topic: TopicName = "items",
         linger_seconds: float = ITEM_LINGER_SECONDS,
         get_time: Callable[[], int] = lambda: int(time.time()),
+        get_rules: Callable[[], ItemRules] | None = None,
     ) -> None:
         """Create a batcher for `topic`.
 
         Args:
             get_time: Supplies message timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
                 With whole seconds, identical messages from several nodes still count as one message.
+            get_rules: Supplies the rules of the current epoch. By default they are those of the genesis.
         """
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
         self._linger_seconds = linger_seconds
         self._get_time = get_time
+        self._get_rules = get_rules
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._filled = trio.lowlevel.ParkingLot()
@@ -93,7 +103,9 @@ class GossipBatcher:
 
     def _send_message(self) -> None:
         items = self._pop_entries()
-        if self._network.publish(encode((self._get_time().to_bytes(TIME_BYTES, "big"), *items)), self._topic):
+        directory = b"" if self._get_rules is None else self._get_rules().directory_digest[:DIRECTORY_BYTES]
+        header = self._get_time().to_bytes(TIME_BYTES, "big") + directory
+        if self._network.publish(encode((header, *items)), self._topic):
             self.counters[f"gossip_{self._topic}_published"] += len(items)
             self.counters["gossip_messages_published"] += 1
         else:
@@ -122,7 +134,7 @@ async def check_gossiped_items(
     """
     checked = {}
     deadline = time.perf_counter() + CHECK_SLICE_SECONDS
-    for item in dict.fromkeys(decode_gossip_message(data)):
+    for item in dict.fromkeys(decode_gossip_message(data, rules.directory_digest)):
         if time.perf_counter() >= deadline:
             await trio.lowlevel.checkpoint()
             deadline = time.perf_counter() + CHECK_SLICE_SECONDS
@@ -137,11 +149,13 @@ _Entry: TypeAlias = Annotated[bytes, Meta(min_length=1, max_length=MAX_ITEM_BYTE
 _Message: TypeAlias = Annotated[tuple[_Entry, ...], Meta(min_length=1, max_length=MAX_GOSSIP_ENTRIES)]
 
 
-def decode_gossip_message(data: bytes) -> tuple[bytes, ...]:
-    """Return the entries of a message. Raises `DecodeError` if it is malformed or empty."""
+def decode_gossip_message(data: bytes, directory_digest: bytes = b"") -> tuple[bytes, ...]:
+    """Return the entries of a message. Raises `DecodeError` if it is malformed or empty, or `OtherDirectoryError`."""
     if len(data) > MAX_GOSSIP_BYTES:
         raise DecodeError("message", f"has {len(data)} bytes, at most {MAX_GOSSIP_BYTES} are allowed")
-    timestamp, *entries = decode(data, _Message, "message")
-    if len(timestamp) != TIME_BYTES or not entries:
+    header, *entries = decode(data, _Message, "message")
+    if len(header) not in (TIME_BYTES, TIME_BYTES + DIRECTORY_BYTES) or not entries:
         raise DecodeError("message", f"expected a timestamp of {TIME_BYTES} bytes and at least one entry")
+    if header[TIME_BYTES:] != directory_digest[:DIRECTORY_BYTES]:
+        raise OtherDirectoryError
     return tuple(entries)

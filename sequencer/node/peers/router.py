@@ -39,7 +39,7 @@ from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.peers.gossip import check_gossiped_items
+from sequencer.node.peers.gossip import OtherDirectoryError, check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
 from sequencer.node.peers.verdict_gossip import VerdictValidator
 from sequencer.protocol.chain.epoch_change import Membership
@@ -97,7 +97,7 @@ class MessageRouter:
     def __init__(
         self,
         network: Network,
-        genesis: Genesis,
+        get_genesis: Callable[[], Genesis],
         *,
         directory: PeerDirectory,
         membership: Membership,
@@ -110,10 +110,10 @@ class MessageRouter:
         self.counters: Counter[str] = Counter()
         self._network = network
         self._directory = directory
-        self._item_rules = genesis.item_rules
+        self._get_genesis = get_genesis
         self._is_item_wanted = is_item_wanted
         self._is_worth_gossiping = is_worth_gossiping
-        self._verdicts = VerdictValidator(genesis)
+        self._verdicts = VerdictValidator(get_genesis)
         self._followers = followers
         self._log = log
         self._recorder = recorder
@@ -249,6 +249,9 @@ class MessageRouter:
         except PeerError:
             self.counters["gossip_messages_invalid"] += 1
             return ValidationResult.REJECT
+        except OtherDirectoryError:
+            self.counters["gossip_messages_of_other_directory"] += 1
+            return ValidationResult.IGNORE
         return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
@@ -256,7 +259,7 @@ class MessageRouter:
         if not self.has_capacity("items"):
             self.counters["gossip_messages_dropped"] += 1
             return False
-        checked = await check_gossiped_items(data, self._item_rules, self._is_item_wanted)
+        checked = await check_gossiped_items(data, self._get_genesis().item_rules, self._is_item_wanted)
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))

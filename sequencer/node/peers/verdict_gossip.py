@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from p2p.network import Network
 from sequencer.node.peers.gossip import VERDICT_LINGER_SECONDS, GossipBatcher, decode_gossip_message
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.attestation import ExecutorVote
@@ -29,8 +29,8 @@ MAX_SEEN_VOTES = 16_384
 class VerdictValidator:
     """Decodes the votes of other nodes, and recognizes messages that only repeat recent votes."""
 
-    def __init__(self, genesis: Genesis) -> None:
-        self._genesis = genesis
+    def __init__(self, get_genesis: Callable[[], Genesis]) -> None:
+        self._get_genesis = get_genesis
         self._seen: OrderedDict[int, None] = OrderedDict()
         """The hashes of recent votes. Python's hash of bytes is keyed, so a peer cannot construct collisions."""
 
@@ -40,10 +40,11 @@ class VerdictValidator:
         One random new vote is verified before the rest is decoded, so a forged message costs about one signature
         check. The replica verifies the other votes after discarding duplicates.
         """
-        entries = dict.fromkeys(decode_gossip_message(data))
+        genesis = self._get_genesis()
+        entries = dict.fromkeys(decode_gossip_message(data, genesis.directory_digest))
         new = [entry for entry in entries if hash(entry) not in self._seen]
         if new:
-            decode(choice(new), ExecutorVote, "vote").verify(self._genesis, verify_ed25519)
+            decode(choice(new), ExecutorVote, "vote").verify(genesis, verify_ed25519)
         votes = tuple(decode(entry, ExecutorVote, "vote") for entry in entries)
         self._seen.update(dict.fromkeys(map(hash, new)))
         while len(self._seen) > MAX_SEEN_VOTES:
@@ -54,9 +55,11 @@ class VerdictValidator:
 class VerdictGossip:
     """Publishes this node's executor votes."""
 
-    def __init__(self, network: Network, transform: VoteTransform | None = None) -> None:
+    def __init__(
+        self, network: Network, transform: VoteTransform | None = None, get_rules: Callable[[], ItemRules] | None = None
+    ) -> None:
         """`transform` rewrites outgoing votes for fault injection."""
-        self._gossip = GossipBatcher(network, "verdicts", VERDICT_LINGER_SECONDS, time.time_ns)
+        self._gossip = GossipBatcher(network, "verdicts", VERDICT_LINGER_SECONDS, time.time_ns, get_rules)
         self._transform = transform
 
     @property

@@ -82,7 +82,7 @@ class RpcBackend(Protocol):
 
     @property
     def genesis(self) -> Genesis:
-        """The genesis of the node's network."""
+        """The genesis of the node's network with the current directory. Do not keep it, as rollups can register."""
 
     @property
     def alarm(self) -> str | None:

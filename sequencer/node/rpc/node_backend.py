@@ -86,7 +86,6 @@ class NodeBackend:
     def __init__(
         self,
         name: str,
-        genesis: Genesis,
         replica: Replica,
         driver: Driver,
         publisher: Publisher,
@@ -94,7 +93,7 @@ class NodeBackend:
         *,
         health: HealthMonitor,
         durability: str,
-        executes: RollupId | None,
+        executes: str | None,
         accounts: Sequence[DevAccount] | None,
         locate: Callable[[Validator], dict[str, str]] = lambda validator: {},
         get_dial_errors: Callable[[], dict[str, str]] = dict,
@@ -108,7 +107,6 @@ class NodeBackend:
         self._get_peer_name = get_peer_name
         self._name = name
         self._get_dial_errors = get_dial_errors
-        self._genesis = genesis
         self._replica = replica
         self._driver = driver
         self._publisher = publisher
@@ -126,7 +124,7 @@ class NodeBackend:
 
     @property
     def genesis(self) -> Genesis:
-        return self._genesis
+        return self._replica.engine.genesis
 
     @property
     def alarm(self) -> str | None:
@@ -150,7 +148,7 @@ class NodeBackend:
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[Height, DryRunResult]:
         await self._wait_for_dry_run()
         engine, verifier = self._replica.engine, verify_ed25519 if is_signed else None
-        return engine.height, dry_run_item(engine, item, self._genesis.item_rules, verifier)
+        return engine.height, dry_run_item(engine, item, self.genesis.item_rules, verifier)
 
     async def _wait_for_dry_run(self) -> None:
         """Wait until a dry run is cheap. In mid-block, it would have to rebuild the whole backlog of pending items."""
@@ -166,8 +164,8 @@ class NodeBackend:
         name = self._get_peer_name
         return StatusResponse(
             name=self._name,
-            chain_id=self._genesis.chain_id,
-            network=self._genesis.name,
+            chain_id=self.genesis.chain_id,
+            network=self.genesis.name,
             role=statistics.role,
             problems=self._health.get_problems(),
             clock_skew_ms=None if statistics.clock_skew_ms is None else str(statistics.clock_skew_ms),
@@ -188,9 +186,9 @@ class NodeBackend:
             following=None if statistics.following is None else name(statistics.following),
             sync_state=(None if statistics.peers else self._describe_dial_errors()) or statistics.sync_state,
             faulty_snapshot_peers={name(peer): reason for peer, reason in statistics.faulty_snapshot_peers.items()},
-            executes=None if self._executes is None else self._genesis.get_rollup(self._executes).name,
-            rollups=describe_rollups(self._genesis, self._replica.engine, height),
-            state=describe_state_usage(self._genesis, self._replica.engine),
+            executes=self._executes,
+            rollups=describe_rollups(self.genesis, self._replica.engine, height),
+            state=describe_state_usage(self.genesis, self._replica.engine),
         )
 
     @property
@@ -250,7 +248,7 @@ class NodeBackend:
         return condition()
 
     async def get_bundle_trace(self, bundle_id: Digest) -> BundleTrace:
-        trace = await self._look_up(bundle_id, read_bundle_trace, self._reader, self._genesis, bundle_id)
+        trace = await self._look_up(bundle_id, read_bundle_trace, self._reader, self.genesis, bundle_id)
         return add_in_memory_details(trace or BundleTrace(bundle_id), self._replica)
 
     async def get_receipt(self, bundle_id: Digest) -> bytes | None:
@@ -310,7 +308,7 @@ class NodeBackend:
 
     async def _open_archived(self, height: Height, rollup: RollupId, error: HeightNotRetainedError) -> ArchivedState:
         """Return a state that is no longer in memory, or raise `error` with a remedy."""
-        if rollup != SYSTEM_NAMESPACE and self._genesis.get_rollup(rollup).kind is RollupKind.EXTERNAL:
+        if rollup != SYSTEM_NAMESPACE and self.genesis.get_rollup(rollup).kind is RollupKind.EXTERNAL:
             raise error
         if self._archive is None:
             raise HeightNotRetainedError(f"{error}; ask an archive node")
@@ -319,10 +317,10 @@ class NodeBackend:
         return state
 
     def _make_not_executed_error(self, rollup: RollupId) -> NotExecutedError:
-        definition, executor = self._genesis.get_rollup(rollup), self._replica.get_statistics().executor
+        definition, executor = self.genesis.get_rollup(rollup), self._replica.get_statistics().executor
         if executor is None or executor.rollup != rollup:
             return NotExecutedError(definition)
-        signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self._genesis)]
+        signers = [name for dispute in self._replica.engine.disputes for name in dispute.list_signers(self.genesis)]
         own_name = definition.executors[executor.index].name
         return NotExecutedError(definition, executor.dispute, {own_name, *signers})
 

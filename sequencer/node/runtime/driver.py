@@ -142,7 +142,7 @@ class Driver:
         core: Core,
         store: Store,
         sink: EffectSink,
-        rules: ItemRules,
+        get_rules: Callable[[], ItemRules],
         verifier: Verifier,
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
@@ -156,7 +156,7 @@ class Driver:
         self._core = core
         self._store = store
         self._sink = sink
-        self._rules = rules
+        self._get_rules = get_rules
         self._verifier = verifier
         self._get_time_ns = get_time_ns
         self._pending: dict[int, trio.Event] = {}
@@ -260,9 +260,9 @@ class Driver:
 
     def _check_item(self, item: bytes) -> CheckedItem:
         if id(item) not in self._check_seconds:
-            return check_item(item, self._rules, self._verifier)
+            return check_item(item, self._get_rules(), self._verifier)
         stopwatch = Stopwatch()
-        result = check_item(item, self._rules, self._verifier)
+        result = check_item(item, self._get_rules(), self._verifier)
         self._check_seconds[id(item)] += stopwatch.read()
         return result
 

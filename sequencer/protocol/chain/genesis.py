@@ -48,6 +48,9 @@ DEVELOPMENT_TIME_MS = 1_767_225_600_000
 """2026-01-01 00:00 UTC, the time of a genesis that is generated from a seed. No real network is this old (E9)."""
 MAX_GENESIS_BYTES = 24 << 20
 MAX_ALLOWED_VALIDATORS = 1_024
+MAX_ROLLUPS = 256
+"""Limit on the rollups of a network, including those that register later."""
+MAX_STANDARD_ENTRIES = 256
 MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MIN_DECISION_HEIGHTS = 5
@@ -99,6 +102,8 @@ class GenesisExecutor(WireStruct, frozen=True):
 
     name: _Name
     public_key: PublicKey
+    account: Address | None = None
+    """The account that owns the seat and can replace its key (A52). None stands for the account of the genesis key."""
 
     def validate(self) -> None:
         _check_public_key(self.public_key)
@@ -266,7 +271,7 @@ class Predecessor(WireStruct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ItemRules:
-    """The part of the genesis that the stateless checks of items need."""
+    """The part of the genesis and of an epoch's directory that the stateless checks of items need."""
 
     chain_id: Digest
     embedded_rollups: frozenset[RollupId]
@@ -285,6 +290,8 @@ class ItemRules:
     is_development: bool = False
     chain_ids: Mapping[RollupId, int] = field(default_factory=dict)
     """The chain id of every Ethereum rollup, whoever executes it."""
+    directory_digest: bytes = b""
+    """Tells apart the rules of one network's epochs. It is empty until the directory first changes (A50)."""
 
     @property
     def allows_state_edits(self) -> bool:
@@ -293,14 +300,18 @@ class ItemRules:
 
 
 class Genesis(WireStruct, frozen=True, dict=True):
-    """A network's configuration and its state at height 0."""
+    """A network's configuration and its state at height 0.
+
+    Rollups can register later. Code that must know them takes its genesis from the engine, the RPC backend or the SDK's
+    client, which hold an `AmendedGenesis` once the directory has changed.
+    """
 
     name: Annotated[str, Meta(max_length=64)]
     time_ms: U64
     scheme: Annotated[str, Meta(max_length=64)]
     """Names the exact signature validation rules, on which all nodes must agree (G3)."""
     validators: Annotated[tuple[GenesisValidator, ...], Meta(min_length=1, max_length=MAX_COMMITTEE_SIZE)]
-    rollups: Annotated[tuple[Rollup, ...], Meta(min_length=1, max_length=256)]
+    rollups: Annotated[tuple[Rollup, ...], Meta(min_length=1, max_length=MAX_ROLLUPS)]
     fee_balances: Annotated[tuple[tuple[Address, U64], ...], Meta(max_length=MAX_GENESIS_ENTRIES)]
     """The funds from which accounts pay sequencing fees (A17)."""
     parameters: Parameters
@@ -312,6 +323,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
     """Set if the network continues another one."""
     is_development: bool = False
     """Whether the EVM rollups follow the rules of a development chain, on which anyone can do anything (A43)."""
+    ethereum_state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Meta(max_length=MAX_STANDARD_ENTRIES)] = ()
+    """The contracts with which an Ethereum rollup starts if it registers later (A53)."""
 
     def validate(self) -> None:
         if self.scheme != SCHEME:
@@ -331,6 +344,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
         _check_ascending("rollups", [rollup.id for rollup in self.rollups])
         _check_ascending("fee_balances", [address for address, _ in self.fee_balances])
         _check_ascending("allowed_validators", self.allowed_validators or ())
+        _check_ascending("ethereum_state", [key for key, _ in self.ethereum_state])
+        if not all(key.startswith(("a/", "c/", "s/")) and type(value) is bytes for key, value in self.ethereum_state):
+            raise DecodeError("ethereum_state", "must hold only the bytes of accounts, code and storage")
         if self.predecessor is not None and (self.fee_balances or any(rollup.state for rollup in self.rollups)):
             raise DecodeError("predecessor", "must be nil in a genesis that has fee balances or state of its own")
         if self.predecessor is None and self.l1 is not None and self.l1.first_epoch:
@@ -364,6 +380,20 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """The hash of the genesis. Every signature covers it, which prevents replay on other networks."""
         return hash_tagged(Tag.GENESIS, self.to_bytes())
 
+    @property
+    def original(self) -> Genesis:
+        """The genesis without any later change to the directory."""
+        return self
+
+    @property
+    def directory_digest(self) -> bytes:
+        """The hash of the directory that `rollups` reflects, or empty bytes if that is still the first one (A50)."""
+        return b""
+
+    def get_first_height(self, rollup: RollupId) -> Height:
+        """Return the height of the first block that can order a registered rollup's items, and 0 for the others."""
+        return 0
+
     @cached_property
     def committee(self) -> Committee:
         """The validators of epoch 0."""
@@ -392,6 +422,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.parameters.evm_max_item_gas,
             self.is_development,
             {rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
+            directory_digest=self.directory_digest,
         )
 
     @property

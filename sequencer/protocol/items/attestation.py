@@ -32,7 +32,7 @@ MAX_VERDICT_REASON_BYTES = 128
 MAX_OUTPUTS = MAX_LEGS * MAX_OPERATIONS_PER_LEG
 """Limit on the outputs of a verdict. An operation produces at most one."""
 EXECUTOR_EPOCH: Epoch = 0
-"""The epoch in every executor signature, because the genesis fixes the executor sets."""
+"""The epoch in every executor signature, so that a vote stays valid for as long as its key holds the seat (A52)."""
 
 _REASON = re.compile(r"[A-Z][A-Z0-9_]*@[a-z0-9_.\[\]]+\Z")
 

@@ -60,6 +60,11 @@ SET_KEYS = "set_keys"
 ACCUSE = "accuse"
 """The system operation accuse(offence), which slashes a validator that has equivocated (K3)."""
 
+REGISTER = "register"
+"""The system operation register(request), which adds a rollup to the directory (A51)."""
+SET_EXECUTOR = "set_executor"
+"""The system operation set_executor(key), which sets or replaces the key of an executor's seat (A52)."""
+
 SET_EXIT = "set_exit"
 """The system operation set_exit(payee), which registers the L1 address that may claim the account's ether (S7)."""
 

@@ -4,7 +4,7 @@ An item is encoded as [kind, body, signatures]. It is a client's bundle of opera
 certificate from an external rollup's executors, the delivery of a cross-rollup message, a segment of the L1 inbox
 or an accusation.
 The mempool and the execution engine both rely on `check_item`.
-Its result depends only on the bytes and the genesis, so all nodes agree on it and it can run in a worker thread.
+Its result depends only on the bytes and an epoch's `ItemRules`, so it can run in a worker thread.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Annotated, Any, TypeAlias
 import msgspec
 from msgspec import Meta, field
 
+from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.codec import U64_MAX, WireStruct, cached_property, decode, encode
@@ -33,7 +34,7 @@ from sequencer.protocol.items.attestation import (
     attestation_from_fields,
     compute_attestation_signing_bytes,
 )
-from sequencer.protocol.items.bundle import ACCUSE, GAS_PER_WORK, SET_KEYS, Bundle, BundleHeader
+from sequencer.protocol.items.bundle import ACCUSE, GAS_PER_WORK, REGISTER, SET_EXECUTOR, SET_KEYS, Bundle, BundleHeader
 from sequencer.protocol.items.bundle_checks import check_bundle
 from sequencer.protocol.items.cross_rollup import DELIVER_KIND, MessageDelivery
 from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker, get_declared_gas
@@ -418,12 +419,19 @@ def _check_signatures(signed: SignedBundle, verifier: Verifier) -> Rejection | N
 
 
 def _check_signed_argument(bundle: Bundle, rules: ItemRules, verifier: Verifier) -> Rejection | None:
-    """Verify the signatures in the argument of `set_keys` or `accuse`, or raise `DecodeError` (K2, K3)."""
+    """Verify the signatures in the argument of a system operation, or raise `DecodeError` (K2, K3, A51, A52)."""
     operation, path = bundle.legs[0].operations[0], "item.body.legs[0].operations[0].arguments"
-    if operation.name not in (SET_KEYS, ACCUSE):
+    if operation.name not in (SET_KEYS, ACCUSE, REGISTER, SET_EXECUTOR):
         return None
     if len(operation.arguments) != 1 or not isinstance(data := operation.arguments[0], bytes):
         raise DecodeError(path, f"must be one byte string for {operation.name}")
+    if operation.name == REGISTER:
+        decode(data, RollupRequest, f"{path}[0]")
+        return None
+    if operation.name == SET_EXECUTOR:
+        if decode(data, ExecutorKey, f"{path}[0]").has_valid_proof(rules.chain_id, bundle.payer, verifier):
+            return None
+        return Rejection(Reason.BAD_SIGNATURE, f"{path}[0].proof", "is not valid for this network and payer")
     if operation.name == ACCUSE:
         offence: Offence = decode(data, Offence, f"{path}[0]")
         return offence.check(f"{path}[0]", rules, verifier)

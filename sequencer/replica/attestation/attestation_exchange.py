@@ -11,7 +11,6 @@ from collections.abc import Iterable
 from dataclasses import asdict
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes
 from sequencer.protocol.host.events import ExecutionClientResponded
@@ -30,21 +29,32 @@ class AttestationExchange:
 
     def __init__(
         self,
-        genesis: Genesis,
         verifier: Verifier,
         has_validator_keys: bool,
         identity: ExecutorIdentity | None,
         engine: ExecutionEngine,
         inclusion: RankedInclusion,
     ) -> None:
-        self._genesis = genesis
+        self._genesis = engine.genesis
         self._engine = engine
-        self._is_listening = bool(genesis.item_rules.executor_sets) and (has_validator_keys or identity is not None)
+        self._is_listening = has_validator_keys or identity is not None
         own_rollup = None if identity is None else identity.rollup
-        self._pool = AttestationPool(genesis, verifier, engine, own_rollup, has_validator_keys)
+        self._pool = AttestationPool(engine.genesis, verifier, engine, own_rollup, has_validator_keys)
         self._inclusion = inclusion
-        self._attester = None if identity is None else Attester(identity, genesis, engine)
+        self._identity = identity
+        self._attester: Attester | None = None
+        """Set on an executor once its rollup has started."""
+        self._is_seated = False
+        """Whether this executor's key is that of its seat in the current directory (A52)."""
         self._state_changed = True
+        self._follow_directory()
+
+    def _follow_directory(self) -> None:
+        self._genesis, identity = self._engine.genesis, self._identity
+        self._pool.set_genesis(self._genesis)
+        if identity is not None and (executors := self._genesis.item_rules.executor_sets.get(identity.rollup)):
+            self._attester = self._attester or Attester(identity, self._genesis, self._engine)
+            self._is_seated = executors.public_keys[identity.index] == identity.signer.public_key
 
     def rebind(self, engine: ExecutionEngine) -> None:
         """Switch to the engine of a snapshot, or offer the certificates to the lane of a new epoch (R2, E5)."""
@@ -53,10 +63,11 @@ class AttestationExchange:
             self._pool.rebind(engine)
             if self._attester is not None:
                 self._attester.rebind(engine)
+            self._follow_directory()
         self._state_changed = True
 
     def get_status(self) -> ExecutorStatus | None:
-        """Return the executor's status, or None if this node is not an executor."""
+        """Return the executor's status, or None if this node is not the executor of a started rollup."""
         return None if self._attester is None else self._attester.get_status()
 
     @property
@@ -112,6 +123,8 @@ class AttestationExchange:
         self._pool.on_executed([decision.item_id for decision in executed.decisions])
         if self._attester is not None:
             self._attester.on_executed(executed, items)
+        if self._engine.genesis is not self._genesis:
+            self._follow_directory()
 
     def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallExecutionClient]:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
@@ -122,8 +135,9 @@ class AttestationExchange:
         effects: list[PublishExecutorVotes | CallExecutionClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
-            self._pool.on_votes(votes)
-            effects.extend(pack_votes(votes))
+            if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
+                self._pool.on_votes(votes)
+                effects.extend(pack_votes(votes))
         if self.client is not None and (call := self.client.poll()) is not None:
             effects.append(CallExecutionClient(call))
         candidates = self._pool.drain_new_candidates()

@@ -142,6 +142,16 @@ class AttestationPool:
             if state.get_decided_status(bundle_id) is not None:
                 self._remove_bundle((rollup, bundle_id))
 
+    def set_genesis(self, genesis: Genesis) -> None:
+        """Follow a new directory, and drop the votes of each rollup in which a key was replaced (A52)."""
+        before, after = self._genesis.item_rules.executor_sets, genesis.item_rules.executor_sets
+        self._genesis = genesis
+        if changed := {rollup for rollup, executors in before.items() if after.get(rollup) != executors}:
+            for tally in [each for each in self._tallies.values() if each.attestation.rollup in changed]:
+                self._remove(tally)
+            self._newly_supported = [each for each in self._newly_supported if each.attestation.rollup not in changed]
+            self._newest = {key: height for key, height in self._newest.items() if key[0] not in changed}
+
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table, using the largest of the per-executor tables (I11)."""
         executors = sum(len(rollup.executors) for rollup in self._genesis.rollups)
@@ -193,8 +203,9 @@ class AttestationPool:
     def on_executed(self, decided: Iterable[Digest]) -> None:
         """Reset the verification budgets and prune expired votes and those on the `decided` bundles."""
         self._verified.clear()
+        rollups = sorted({rollup for (rollup, _), stored in self._by_executor.items() if stored})
         for bundle_id in decided:
-            for rollup in self._genesis.item_rules.executor_sets:
+            for rollup in rollups:
                 self._remove_bundle((rollup, bundle_id))
         floor = self._state.height - RETENTION_HEIGHTS
         for tally in [tally for tally in self._expiring.values() if tally.attestation.number <= floor]:

@@ -100,7 +100,7 @@ class Attester:
         self._identity = identity
         self._genesis = genesis
         self._engine = engine
-        self._speculation = Speculation(genesis, engine, identity.rollup)
+        self._speculation = Speculation(engine, identity.rollup)
         has_client = identity.rollup in genesis.item_rules.client_rollups.values()
         self.client = ExecutionSession(engine, identity.rollup) if has_client else None
         """Set if an execution client runs the rollup. An executor never uses state sync, so `rebind` ignores it."""
@@ -152,7 +152,7 @@ class Attester:
     def rebind(self, engine: ExecutionEngine) -> None:
         """Switch to the engine that was rebuilt after state sync (R2)."""
         self._engine = engine
-        self._speculation = Speculation(self._genesis, engine, self._identity.rollup)
+        self._speculation = Speculation(engine, self._identity.rollup)
         self._state_changed = True
 
     def on_connected(self) -> None:

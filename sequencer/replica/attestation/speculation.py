@@ -20,7 +20,6 @@ from typing import NamedTuple, Protocol, TypeAlias
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.messaging.deliveries import apply_delivery
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import (
     AncestorOutcome,
     LegOutput,
@@ -127,11 +126,10 @@ class Prediction:
 class Speculation:
     """Predicts the verdicts of one external rollup without modifying the engine's state."""
 
-    def __init__(self, genesis: Genesis, engine: ExecutionEngine, rollup: RollupId) -> None:
+    def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
         """`engine` must execute `rollup`."""
         self._engine = engine
         self._rollup = rollup
-        self._embedded = genesis.item_rules.embedded_rollups
         self._runs: dict[BundleRollup, SpeculativeRun] = {}
         self.scratch_vm: VM | None = None
         """The rollup's VM after the latest pass, or None if nothing was pending."""
@@ -204,7 +202,7 @@ class Speculation:
         if run is None or inputs is None or (run.ancestors, run.inputs) != (ancestors, inputs):
             run = self._run(rollup, ancestors, inputs, prediction, state.vms[rollup])
         prediction.outputs.update(run.exports)
-        is_external = rollup not in self._embedded
+        is_external = rollup == self._rollup
         if run.result.verdict is None or (inputs is None and is_external):
             return False
         self._runs[key] = prediction.runs[rollup] = run

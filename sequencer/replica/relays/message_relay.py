@@ -90,8 +90,9 @@ class MessageRelay:
             "deliveries_included": self._inclusion.included,
         }
 
-    def rebind(self, outboxes: Outboxes) -> None:
+    def rebind(self, outboxes: Outboxes, external_sources: Iterable[RollupId]) -> None:
         """Switch to the state of a snapshot or of a new epoch (R2, E5)."""
+        self._external_sources = frozenset(external_sources)
         self._outboxes = outboxes
         self._state_changed = True
         self._local.clear()

@@ -106,7 +106,7 @@ class SandwichingValidator(Behaviour):
         """Attack the new swaps among the items. Return whether one of those attacked was encrypted."""
         has_decrypted = False
         for item in items:
-            signed = self.node.config.check_item(item)
+            signed = self.node.config.check_item(item, self.node.config.genesis.item_rules)
             if not isinstance(signed, SignedBundle) or signed.id in self._seen:
                 continue
             self._seen[signed.id] = None

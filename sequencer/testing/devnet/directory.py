@@ -129,7 +129,7 @@ def write_network(
     write_homes(network, directory, configs, is_devnet, passphrase)
     write_public_files(directory, network, configs)
     (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
-    for account in (*network.accounts, *network.stake_accounts):
+    for account in (*network.accounts, *network.stake_accounts, *(each.owner for each in network.executors)):
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
 
 

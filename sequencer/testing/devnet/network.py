@@ -17,6 +17,7 @@ from sequencer.api.results import DevAccount
 from sequencer.node.home.home import VALIDATOR_HOSTS, NodeKeys
 from sequencer.node.home.key_sets import KeySet
 from sequencer.node.home.member import ExecutorMember, Member, ValidatorMember, describe_validator
+from sequencer.protocol.chain.directory import DERIVED_CHAIN_IDS
 from sequencer.protocol.chain.genesis import (
     CLIENT_VM,
     DEVELOPMENT_TIME_MS,
@@ -37,7 +38,7 @@ from sequencer.testing.devnet.genesis.accounts import (
     make_stake_accounts,
 )
 from sequencer.testing.devnet.genesis.allocations import allocate
-from sequencer.testing.devnet.genesis.evm_genesis import make_development_contracts
+from sequencer.testing.devnet.genesis.evm_genesis import make_development_contracts, make_evm_state
 from sequencer.testing.devnet.genesis.executors import (
     ExecutorConfig,
     ExecutorSpec,
@@ -47,7 +48,7 @@ from sequencer.testing.devnet.genesis.executors import (
     make_default_executors,
 )
 from sequencer.testing.devnet.genesis.overrides import group_state_files, override_parameters, override_state
-from sequencer.testing.devnet.genesis.rollups import RANDOM_CHAIN_IDS, divide_state_quota, parse_rollups
+from sequencer.testing.devnet.genesis.rollups import divide_state_quota, parse_rollups
 from sequencer.testing.devnet.profile import DEVELOPMENT_PARAMETERS
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.discovery import load_vm
@@ -58,6 +59,8 @@ CLIENT_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
+DEVNET_ROLLUP_DEPOSIT = 1_000_000
+"""A devnet's user accounts can afford to register any number of rollups."""
 DEVNET_GAS_PER_SECOND = 100_000_000
 """The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 TOTAL_GAS_PER_SECOND = 10_000_000
@@ -149,6 +152,7 @@ def make_genesis(
     validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
     gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in clients]
+    seat_owners = [each.stake_account for each in members if isinstance(each, ExecutorMember) and each.stake_account]
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)
     if clients:
@@ -161,9 +165,12 @@ def make_genesis(
         # Encrypted bundles have a budget besides those of the rollups (A34).
         budgets = 1 + sum(rollup.vm == EVM_VM and not rollup.executors for rollup in parse_rollups(config.rollups))
         parameters = replace(parameters, evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
+    if config.has_public_keys:
+        parameters = replace(parameters, rollup_deposit=DEVNET_ROLLUP_DEPOSIT)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
     parameters = override_parameters(parameters, config.parameters)
+    extra_contracts = make_development_contracts() if config.is_development else {}
     genesis = Genesis(
         name=config.name,
         time_ms=DEVELOPMENT_TIME_MS if config.seed is not None else time.time_ns() // 1_000_000,
@@ -171,11 +178,12 @@ def make_genesis(
         validators=tuple(each.to_genesis() for each in validators),
         rollups=_make_rollups(config, root, parameters, accounts, funded, members),
         fee_balances=make_fee_balances(
-            accounts, [*funded, *gateways, *controllers], [each.account for each in validators]
+            accounts, [*funded, *gateways, *controllers], [*(each.account for each in validators), *seat_owners]
         ),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
         is_development=config.is_development,
+        ethereum_state=tuple(sorted((make_evm_state(has_public_keys=False) | extra_contracts).items())),
     )
     if config.allocations:
         genesis = allocate(genesis, config.allocations)
@@ -205,7 +213,7 @@ def make_validator_keys(root: bytes, name: str) -> NodeKeys:
 def _draw_chain_ids(root: bytes) -> Iterator[int]:
     """Yield chain ids that no other network has, so that Ethereum transactions cannot be replayed between them."""
     for index in count():
-        yield RANDOM_CHAIN_IDS[int.from_bytes(derive_secret(root, f"chain id {index}")) % len(RANDOM_CHAIN_IDS)]
+        yield DERIVED_CHAIN_IDS[int.from_bytes(derive_secret(root, f"chain id {index}")) % len(DERIVED_CHAIN_IDS)]
 
 
 def _make_rollups(

@@ -14,7 +14,7 @@ from statistics import mean, median, quantiles
 
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock, Proposal
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.peer_messages import PeerMessage, encode_message
@@ -286,10 +286,10 @@ class _LatencyRun:
     def _draw_interval(self) -> int:
         return int(self._rng.expovariate(1.0) * self.options.interval_us) + MILLISECOND
 
-    def _check_item(self, item: bytes) -> CheckedItem:
+    def _check_item(self, item: bytes, rules: ItemRules) -> CheckedItem:
         checked = self._checked.get(item)
         if checked is None:
-            checked = self._checked[item] = check_item(item, self._genesis.item_rules, self._verifier)
+            checked = self._checked[item] = check_item(item, rules, self._verifier)
         return checked
 
 

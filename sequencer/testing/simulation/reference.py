@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode as decode_node_object
 from sequencer.protocol.codec import encode
@@ -87,6 +88,8 @@ class ReferenceInterpreter(EthereumInterpreter):
         """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""
         super().__init__(translate(network, genesis.Genesis))
         self._check_plaintext = check_plaintext
+        self.network = network
+        """The node's genesis with the directory that the specification has computed for the next block."""
 
     def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
         if self._check_plaintext is None:
@@ -103,6 +106,8 @@ class ReferenceInterpreter(EthereumInterpreter):
         results = self.apply_block(
             position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
         )
+        if self.directory.digest != self.network.directory_digest:
+            self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))
         return tuple(
             ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
         )

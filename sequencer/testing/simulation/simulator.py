@@ -11,15 +11,15 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from functools import cache, partial
 
 from p2p.addresses import encode_peer_id
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator
+from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
-from sequencer.protocol.items.item import check_item, check_plaintext
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.item import CheckedItem, check_item, check_plaintext
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
@@ -164,7 +164,7 @@ class Simulation:
         self._size = options.count_nodes(seed)
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
-        self._check_item = cache(partial(check_item, rules=self.genesis.item_rules, verifier=self._verifier))
+        self._checked: dict[tuple[bytes, bytes], CheckedItem] = {}
         """Stateless validation has the same result on every node, so the nodes share a cache."""
         self.trace = Trace(self.scheduler)
         max_faulty_power = 1 if options.has_jailing(seed) else None
@@ -222,6 +222,16 @@ class Simulation:
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
 
+    def _check_item(self, item: bytes, rules: ItemRules | None = None) -> CheckedItem:
+        """Check an item, by default under the directory of the next block that the reference interpreter applies."""
+        rules = rules or self.reference.network.item_rules
+        if (key := (item, rules.directory_digest)) not in self._checked:
+            self._checked[key] = check_item(item, rules, self._verifier)
+        return self._checked[key]
+
+    def _check_plaintext(self, item: bytes, encrypted: Bundle) -> CheckedItem:
+        return check_plaintext(item, encrypted, self.reference.network.item_rules, self._verifier)
+
     def _find_route(self, source: int, target: int) -> Route:
         return find_route(source, self._all_nodes[source].directory, target, self._all_nodes[target].directory)
 
@@ -240,8 +250,7 @@ class Simulation:
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        check = partial(check_plaintext, rules=self.genesis.item_rules, verifier=self._verifier)
-        reference = self.reference = ReferenceInterpreter(self.genesis, check)
+        reference = self.reference = ReferenceInterpreter(self.genesis, self._check_plaintext)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:

@@ -6,7 +6,7 @@ the leg declared in advance (A7). The `parse_*` functions validate arguments. Al
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from typing import TypeAlias, TypeVar
 
 from msgspec import Struct, field
@@ -15,7 +15,7 @@ from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_outbox_key
 from sequencer.protocol.items.bundle import AccessMode
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
-from sequencer.protocol.primitives import Address, Digest, RollupId, StateValue
+from sequencer.protocol.primitives import Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 
@@ -37,8 +37,8 @@ class LegOrigin(Struct, frozen=True):
     rollup: RollupId
     bundle_id: Digest
     leg: int
-    destinations: Collection[RollupId]
-    """The rollups that can receive messages."""
+    destinations: Mapping[RollupId, Height]
+    """The rollups that can receive messages, each with the first height whose bundles may send to it (A53)."""
 
 
 class Revert(Exception):

@@ -6,11 +6,11 @@ checks a leg's conditions, runs its operations in order and stops at the first o
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from sequencer.protocol.items.bundle import AccessMode, Argument, Bundle, Leg, OutputReference
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin.conditions import check_condition
 from sequencer.vm.builtin.context import LegContext, LegOrigin, OperationTable, Revert, Value
@@ -22,8 +22,8 @@ from sequencer.vm.journal_vm import JournalVM
 class BuiltinVM(JournalVM):
     """Interprets legs on a journal. `VM` documents the methods."""
 
-    def __init__(self, operations: OperationTable, destinations: Collection[RollupId], state: StateTree) -> None:
-        """Start from `state`. `destinations` are the rollups that can receive cross-rollup messages."""
+    def __init__(self, operations: OperationTable, destinations: Mapping[RollupId, Height], state: StateTree) -> None:
+        """Start from `state`. `destinations` is explained in `LegOrigin`."""
         super().__init__(state)
         self._operations = operations
         self._destinations = destinations

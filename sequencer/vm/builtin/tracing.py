@@ -45,7 +45,7 @@ class _TracingContext(LegContext):
 
 def trace_access(leg: Leg, operations: OperationTable) -> dict[str, AccessMode]:
     """Return every key that the leg can touch in any state. A step with invalid arguments touches none."""
-    context = _TracingContext(Journal(StateTree()), leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, ()))
+    context = _TracingContext(Journal(StateTree()), leg.signer, None, LegOrigin(leg.rollup, ZERO_DIGEST, 0, {}))
     for condition in leg.conditions:
         with suppress(Revert):
             check_condition(condition, context, context.block)

@@ -6,6 +6,8 @@ Alternatively, `send` debits the sender now and creates a message that credits t
 
 from __future__ import annotations
 
+import math
+
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import SEND
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
@@ -71,7 +73,8 @@ def send(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`send(destination, asset, to, amount)` debits the signer, adds a message to the outbox and exports `amount`."""
     expect_count(arguments, 4)
     origin, destination = context.origin, parse_argument(arguments, 0, int)
-    if destination == origin.rollup or destination not in origin.destinations:
+    # A pending bundle must get the same verdict after the destination has started as before.
+    if destination == origin.rollup or origin.destinations.get(destination, math.inf) > context.block.height:
         context.fail("BAD_DESTINATION", "the id of another rollup that has balances", str(destination))
     asset, to, amount = parse_asset(arguments, 1), parse_address(arguments, 2), parse_amount(arguments, 3)
     debit(context, asset, amount)

@@ -53,7 +53,7 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
         timestamp=genesis.time_ms // 1_000,
         extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
     )
-    if genesis.predecessor is not None:
+    if genesis.predecessor is not None and any(each.id == rollup.id for each in genesis.original.rollups):
         parent = layout.read_head(state)
         timestamp = max(header.timestamp, parent.timestamp)
         header = header._replace(parent_hash=parent.hash, number=parent.number + 1, timestamp=timestamp, extra_data=b"")

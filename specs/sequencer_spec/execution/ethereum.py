@@ -9,7 +9,15 @@ from collections.abc import Mapping, Sequence
 from copy import copy
 
 from sequencer_spec.ethereum import Transaction
-from sequencer_spec.evm_execution import EvmNetwork, EvmRollup, Execution, Origin, Receipt, SealedBlock
+from sequencer_spec.evm_execution import (
+    EvmNetwork,
+    EvmRollup,
+    Execution,
+    Origin,
+    Receipt,
+    SealedBlock,
+    get_gas_parameters,
+)
 from sequencer_spec.evm_mailbox import find_live_failure, list_events
 from sequencer_spec.evm_programs import ProgramRollup
 from sequencer_spec.execution.entry import LogEntry
@@ -18,7 +26,7 @@ from sequencer_spec.execution.interpreter import Interpreter
 from sequencer_spec.execution.legs import LegsResult, find_writes
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.item import CheckedItem, EvmBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Status
@@ -39,6 +47,15 @@ class EthereumInterpreter(Interpreter):
         self.external_evms = {each.id: ProgramRollup(each, genesis) for each in external}
         """Each external EVM rollup at block 0."""
         self.base |= {key: dict(each.state) for key, each in (self.evm.rollups | self.external_evms).items()}
+
+    def start_rollup(self, rollup: Rollup) -> None:
+        super().start_rollup(rollup)
+        if rollup.chain_id:
+            self.evm.budgets[rollup.id] = get_gas_parameters(rollup, self.genesis)
+            self.evm.system |= {f"gas/{rollup.id}/{name}": 0 for name in ("debt", "time")}
+        if rollup.vm == EVM_VM:
+            self.external_evms[rollup.id] = ProgramRollup(rollup, self.genesis)
+            self.base[rollup.id] = dict(self.external_evms[rollup.id].state)
 
     @property
     def system_state(self) -> State:

@@ -25,6 +25,8 @@ from sequencer_spec.encoding import U64_MAX, encode, require
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.claims import Assignment, assign_claims
 from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_encrypted
+from sequencer_spec.execution.directory import OPERATIONS as DIRECTORY_OPERATIONS
+from sequencer_spec.execution.directory import Directory
 from sequencer_spec.execution.entry import LogEntry, find_parents
 from sequencer_spec.execution.epochs import Epochs, EpochStart
 from sequencer_spec.execution.fees import (
@@ -59,7 +61,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.encryption import ValidatorShares
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.item import CertifiedSegment, CheckedItem, SignedBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Rejection, Status
@@ -96,6 +98,8 @@ class Interpreter:
         """Start at height 0, or raise `InvalidError` if the genesis state is invalid (A19, A27)."""
         require(genesis.predecessor is None, "the interpreter does not model inherited state (U4)")
         self.genesis = genesis
+        """Its rollups are those of the current directory (A50)."""
+        self.directory = Directory(genesis)
         self.parameters = genesis.parameters
         self.grace = genesis.min_decide_within
         """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
@@ -163,7 +167,7 @@ class Interpreter:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
         state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
-        state |= self.inbox.entries
+        state |= self.inbox.entries | self.directory.entries
         state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
@@ -260,6 +264,23 @@ class Interpreter:
             self.epochs.advance(EpochStart(self.height, self._block.time_ms), self._elect())
             self._release_stakes()
             self.claims_root = self._commit_to_claims()
+            if (amended := self.directory.advance(self.epochs.current, self.height + 1)) is not None:
+                self._follow_directory(amended)
+
+    def _follow_directory(self, amended: Genesis) -> None:
+        """Switch to the next epoch's directory, and give the rollups that start their initial state (A53)."""
+        first_heights = {each.rollup.id: each.first_height for each in self.directory.in_force}
+        self.genesis, self.quotas.limits = amended, amended.state_quotas
+        self.rollups = self.messages.rollups = replace(RollupTable.from_genesis(amended), first_heights=first_heights)
+        for rollup in amended.rollups:
+            if rollup.id not in self.base:
+                self.start_rollup(rollup)
+
+    def start_rollup(self, rollup: Rollup) -> None:
+        """Create the state of a registered rollup."""
+        self.base[rollup.id] = dict(rollup.state)
+        if not rollup.executors:
+            self.quotas.sizes[rollup.id] = 0
 
     def _elect(self) -> Sequence[Validator]:
         """Return the validators of the epoch after the next one (E1)."""
@@ -338,9 +359,11 @@ class Interpreter:
             return self._get_result(entry, rejection)
         self.quotas.sizes[SYSTEM] += self.accounts.admit(bundle, entry.held_fee)
         self.messages.reserve(bundle)
-        reason, staking, balances, burned, exits = self._run_system_operation(block, bundle)
+        directory = self.directory.copy()
+        reason, staking, balances, burned, exits = self._run_system_operation(block, bundle, directory)
         growth = self._measure_system_growth(staking, balances, burned, entry.held_fee)
         growth += measure(self.bridge | exits) - measure(self.bridge)
+        growth += measure_growth(self.directory.entries, directory.entries)
         state_fee = 0 if is_forced else self.parameters.fee_per_state_byte * growth
         has_room = is_forced or self._is_system_exit(bundle) or growth <= self.quotas.get_room(SYSTEM)
         reason = f"NO:system:{reason}" if reason else "" if has_room else "STATE_FULL"
@@ -349,26 +372,31 @@ class Interpreter:
         if not reason:
             self._commit_system_change(staking, balances, burned, growth)
             self.bridge |= exits
+            self.directory = directory
             entry.state_fee = state_fee
         self._decide(entry, Status.ABORT if reason else Status.COMMIT, reason)
         return self._get_result(entry, "")
 
     def _run_system_operation(
-        self, block: BlockPosition, bundle: Bundle
+        self, block: BlockPosition, bundle: Bundle, directory: Directory
     ) -> tuple[str, Staking, dict[Address, int], int, State]:
         """Return the revert reason, the resulting stakes and fee balances, the burned stake and new exit addresses."""
         leg, staking, balances = bundle.legs[0], self.staking.copy(), dict(self.fee_balances)
         is_staking = leg.operations[0].name in STAKING_OPERATIONS
-        if is_staking:  # `run_legs` then checks only the conditions.
+        is_directory = leg.operations[0].name in DIRECTORY_OPERATIONS
+        if is_staking or is_directory:  # `run_legs` then checks only the conditions.
             bundle = replace(bundle, legs=(replace(leg, operations=()),))
         state: State = {address.hex(): amount for address, amount in balances.items() if amount}
         run = run_legs(bundle, 0, state, {}, RollupTable({}, {0: "system"}, frozenset()), block)
         exits = {key: run.writes.pop(key) for key in list(run.writes) if key.startswith("exit/")}
         balances.update({bytes.fromhex(key): int(amount) for key, amount in run.writes.items()})
-        if run.rejection or not is_staking:
+        if run.rejection or not (is_staking or is_directory):
             return run.rejection, staking, balances, 0, exits
         try:
-            burned = staking.run(leg.operations[0], leg.signer, balances, block, self.system_state)
+            if is_staking:
+                burned = staking.run(leg.operations[0], leg.signer, balances, block, self.system_state)
+            else:
+                burned = directory.run(leg.operations[0], leg.signer, balances, self.epochs.current, self.system_state)
         except Revert as revert:
             return f"{revert}@legs[0].operations[0]", self.staking, self.fee_balances, 0, {}
         return "", staking, balances, burned, {}
@@ -696,6 +724,8 @@ class Interpreter:
     def _is_system_exit(self, bundle: Bundle) -> bool:
         """Return whether the growth of a system item needs no room (A28)."""
         name, validator = bundle.legs[0].operations[0].name, self.staking.validators.get(bundle.payer)
+        if name == "set_executor":
+            return self.directory.is_first_change(bundle.legs[0].operations[0])
         if name == "set_keys":
             return validator is not None and self.staking.keys[list_keys(validator)[0]].end_epoch > 0
         return name in EXIT_OPERATIONS

@@ -46,12 +46,14 @@ class LegsResult:
 
 @dataclass(frozen=True)
 class RollupTable:
-    """The names and VMs of the rollups in the genesis, and the ids of the external ones."""
+    """The names and VMs of the rollups in the directory, and the ids of the external ones."""
 
     names: Mapping[RollupId, str]
     vms: Mapping[RollupId, str]
     external: frozenset[RollupId]
     has_l1: bool = False
+    first_heights: Mapping[RollupId, int] = field(default_factory=dict)
+    """Those of the registered rollups. The bundles of earlier blocks cannot send to them (A53)."""
 
     @classmethod
     def from_genesis(cls, genesis: Genesis) -> RollupTable:
@@ -101,7 +103,8 @@ def _run_leg(
     block: BlockPosition,
 ) -> str:
     leg, path = bundle.legs[index], ""
-    view = LegView(run.state, leg, bundle.id, index, rollups.vms)
+    started = {key: vm for key, vm in rollups.vms.items() if rollups.first_heights.get(key, 0) <= block.height}
+    view = LegView(run.state, leg, bundle.id, index, started)
     try:
         for number, condition in enumerate(leg.conditions):
             path = f"legs[{index}].conditions[{number}]"

@@ -31,7 +31,7 @@ class MessageTracker:
     """Delivered message ids, in-flight counts and recent outbox roots."""
 
     def __init__(self, rollups: RollupTable) -> None:
-        self._rollups = rollups
+        self.rollups = rollups
         self.delivered: dict[Digest, Height] = {}
         """The height at which each delivery was admitted."""
         self.in_flight: Counter[RollupId] = Counter()
@@ -96,7 +96,7 @@ class MessageTracker:
     def end_block(self, height: Height, states: Mapping[RollupId, State]) -> None:
         """Store the outbox roots of embedded rollups that changed in this block."""
         for rollup, state in states.items():
-            if rollup not in self._rollups.external:
+            if rollup not in self.rollups.external:
                 root = compute_outbox_root(state)
                 if root != self._newest.get(rollup):
                     self.record_root(rollup, height, root)

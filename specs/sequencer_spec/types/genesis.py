@@ -64,6 +64,7 @@ class GenesisExecutor:
 
     name: Name
     public_key: PublicKey
+    account: Address | None = None
 
 
 class RollupKind(enum.StrEnum):
@@ -145,6 +146,7 @@ class Genesis:
     allowed_validators: Annotated[tuple[Address, ...], Range(0, 1_024)] | None = ()
     predecessor: Predecessor | None = None
     is_development: bool = False
+    ethereum_state: Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(0, 256)] = ()
 
     def validate(self) -> None:
         keys = [validator.public_key for validator in self.validators]
@@ -153,6 +155,9 @@ class Genesis:
         require(is_ascending(rollup.id for rollup in self.rollups), "rollups must be strictly ascending")
         require(is_ascending(account for account, _ in self.fee_balances), "fee balances must be strictly ascending")
         require(is_ascending(self.allowed_validators or ()), "allowed validators must be strictly ascending")
+        require(is_ascending(key for key, _ in self.ethereum_state), "the standard state must be strictly ascending")
+        for key, value in self.ethereum_state:
+            require(key[:2] in ("a/", "c/", "s/") and isinstance(value, bytes), "the standard state is an EVM's")
         require(_are_distinct(keys), "public keys must be distinct")
         require(all(map(is_valid_public_key, keys)), "public keys must have prime order")
         require(_are_distinct([validator.name for validator in self.validators]), "validator names must be distinct")

@@ -53,6 +53,7 @@ class Parameters:
     stake_unit: Annotated[int, Range(1, 10**15)] = 1_000_000
     unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000
     jail_min_views: Annotated[int, Range(1, 10**9)] = 32
+    rollup_deposit: U64 = 1_000_000_000
 
     def validate(self) -> None:
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")

@@ -85,7 +85,7 @@ def test_A19_speculation_accepts_a_send_to_another_rollup() -> None:
     pair = NodePair()
     bundle = pair.bundle(ALPHA, DELTA)
     pair.run(bundle)
-    predicted = Speculation(EXTERNAL_GENESIS, pair.executor.engine, DELTA).predict(EmptyVerdictSource())
+    predicted = Speculation(pair.executor.engine, DELTA).predict(EmptyVerdictSource())
     assert predicted == [yes_verdict(bundle)]
 
 

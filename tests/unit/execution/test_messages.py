@@ -47,7 +47,7 @@ VM_FACTORIES = make_vm_factories(GENESIS)
 
 
 def make_context(*entries: tuple[str, StateValue]) -> LegContext:
-    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, {ALPHA, BETA}))
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, BUNDLE_ID, 3, {ALPHA: 0, BETA: 0}))
 
 
 def send(context: LegContext, *arguments: Value) -> None:

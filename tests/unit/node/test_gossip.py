@@ -11,7 +11,13 @@ import trio.testing
 from p2p.memory import MemoryHub, MemoryNetwork
 from p2p.network import LocalHost, NetworkConfig
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
-from sequencer.node.peers.gossip import MAX_WAITING_BYTES, GossipBatcher, check_gossiped_items, decode_gossip_message
+from sequencer.node.peers.gossip import (
+    MAX_WAITING_BYTES,
+    GossipBatcher,
+    OtherDirectoryError,
+    check_gossiped_items,
+    decode_gossip_message,
+)
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -139,3 +145,11 @@ async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.test
     gossip.publish(items)
     await drain(gossip)
     assert [decode_gossip_message(data) for data in sink.published] == [items]
+
+
+def test_A50_message_of_another_directory_is_not_checked() -> None:
+    digest = bytes(range(32))
+    assert decode_gossip_message(encode((TIME + digest[:6], b"item")), digest) == (b"item",)
+    for header, own in ((TIME, digest), (TIME + digest[:6], b""), (TIME + bytes(6), digest)):
+        with pytest.raises(OtherDirectoryError):
+            decode_gossip_message(encode((header, b"item")), own)

@@ -85,7 +85,7 @@ class RouterHarness:
         self.followers = FollowerServer(self.own, self.store)
         self.router = MessageRouter(
             self.own,
-            genesis,
+            lambda: genesis,
             directory=PeerDirectory(homes[0]),
             membership=Membership(NETWORK.genesis.committee, 0 if is_validator else None, VALIDATORS),
             is_item_wanted=lambda item: item != b"unwanted",

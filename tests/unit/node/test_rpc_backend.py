@@ -36,7 +36,7 @@ class Node:
         self.publisher = Publisher(stub, stub, stub, stub, self.engine.commitment, CollectorRegistry())
         replica: Any = SimpleNamespace(engine=self.engine)
         settings: dict[str, Any] = {"health": stub, "durability": "os", "executes": None, "accounts": None}
-        self.backend = NodeBackend("val0", EXTERNAL_GENESIS, replica, stub, self.publisher, stub, **settings)
+        self.backend = NodeBackend("val0", replica, stub, self.publisher, stub, **settings)
         self.item, _ = self.chain.make_item(self.chain.bundle(write_leg(DELTA, "asked")))
 
 

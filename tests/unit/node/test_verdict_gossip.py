@@ -45,7 +45,7 @@ VOTES = tuple(sign(attestation) for attestation in ATTESTATIONS)
 
 
 def decode_votes(data: bytes) -> tuple[ExecutorVote, ...]:
-    return VerdictValidator(EXTERNAL_GENESIS).unpack(data)[0]
+    return VerdictValidator(lambda: EXTERNAL_GENESIS).unpack(data)[0]
 
 
 def pack(*votes: ExecutorVote) -> bytes:
@@ -90,12 +90,12 @@ def test_malformed_message_is_rejected(data: bytes) -> None:
 
 
 def test_repeated_votes_are_delivered_but_are_not_new() -> None:
-    validator = VerdictValidator(EXTERNAL_GENESIS)
+    validator = VerdictValidator(lambda: EXTERNAL_GENESIS)
     assert [validator.unpack(pack(*VOTES)) for _ in range(2)] == [(VOTES, True), (VOTES, False)]
 
 
 def test_forged_vote_cannot_hide_among_repeated_ones() -> None:
-    validator = VerdictValidator(EXTERNAL_GENESIS)
+    validator = VerdictValidator(lambda: EXTERNAL_GENESIS)
     validator.unpack(pack(*VOTES))
     for forged in (
         replace(VOTES[0], signature=bytes(64)),

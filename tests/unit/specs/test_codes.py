@@ -43,6 +43,8 @@ def test_revert_codes_in_atomicity_match_the_code() -> None:
     documented |= set(re.findall(r"`([A-Z_]+)@", (ROOT / "specs/execution-api.md").read_text()))
     operations, *_ = read_tables(get_section(read_document("specs/staking.md"), "K1 · Stakes elect the committee"))
     documented |= {code for row in operations for code in re.findall(r"`([A-Z_]+)`", row[2])}
+    documented |= read_codes(get_section(read_document("specs/directory.md"), "A51 · Registration"))
+    documented |= read_codes(get_section(read_document("specs/directory.md"), "A52 · The keys of executors"))
     assert documented == raised
 
 

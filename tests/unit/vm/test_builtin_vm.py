@@ -17,7 +17,7 @@ U64 = 2**64 - 1
 
 
 def make_context(*entries: tuple[str, StateValue]) -> LegContext:
-    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, bytes(32), 0, ()))
+    return LegContext(Journal(build_tree(entries)), ALICE, None, LegOrigin(ALPHA, bytes(32), 0, {}))
 
 
 def run(vm: str, operation: str, context: LegContext, *arguments: Value) -> None:

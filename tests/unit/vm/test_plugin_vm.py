@@ -138,6 +138,6 @@ class WholeVM(vm.BuiltinVM):
 
 
 def test_A40_exception_in_a_whole_vm_fails_only_its_leg() -> None:
-    harness = start(vm.VMDefinition(make_factory=lambda rollup, genesis: partial(WholeVM, {}, ())))
+    harness = start(vm.VMDefinition(make_factory=lambda rollup, genesis: partial(WholeVM, {}, {})))
     assert (get_reason(harness, make_leg(ALPHA)), harness.get(ALPHA, "signer")) == ("NO:alpha:VM_ERROR@legs[0]", None)
     assert (get_reason(harness, make_leg(ALPHA, RUN)), harness.get(ALPHA, "signer")) == ("", ALICE)

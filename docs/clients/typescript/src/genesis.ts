@@ -43,13 +43,15 @@ const committee = c.struct({ epoch: c.u64, members: c.list(committeeMember) });
 export const hashCommittee = (epoch: bigint, members: Member[]) =>
   hash("VALIDATORS", c.serialize(committee, { epoch, members }));
 
+const executor = c.struct({ name: label, publicKey: memberKey, account: c.nullable(c.publicKey) });
+
 const rollup = c.struct({
   id: c.uint(0xffff_ffff, 1),
   name: c.refine(label, (name) => name !== SYSTEM, `other than "${SYSTEM}"`),
   vm: c.text(32),
   kind: c.pattern(/^(embedded|external)$/) as c.Codec<"embedded" | "external">,
   state: c.ascending(c.list(c.stateEntry, MAX_ENTRIES), (entry) => entry.key),
-  executors: c.ascending(c.list(c.struct({ name: label, publicKey: memberKey }), 16), (executor) => executor.name),
+  executors: c.ascending(c.list(executor, 16), ({ name }) => name),
   evmChainId: c.bigUint(0n, 2n ** 53n - 1n),
   plugin: c.nullable(c.struct({ version: c.pattern(/^[A-Za-z0-9.+_-]{1,32}$/), hasTransfers: c.bool })),
   recoveryAddress: c.bytes(0, 20),
@@ -81,6 +83,7 @@ const genesis = c.struct({
   allowedValidators: c.nullable(c.ascending(c.list(c.publicKey, 1024), (account) => account)),
   predecessor: c.nullable(predecessor),
   isDevelopment: c.bool,
+  ethereumState: c.ascending(c.list(c.stateEntry, 256), (entry) => entry.key),
 });
 
 export type Rollup = c.Decoded<typeof rollup>;
@@ -122,6 +125,11 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     );
     c.check(callGroup === 0 || (vm === "evm" && !isExternal), `${path}.callGroup`, "0 outside embedded EVM rollups");
   });
+  c.check(
+    fields.ethereumState.every(({ key, value }) => /^[acs]\//.test(key) && typeof value === "string"),
+    "genesis.ethereumState",
+    "only the bytes of accounts, code and storage",
+  );
   const stateBytes = rollups.reduce((sum, { kind, stateQuota }) => sum + (kind === "embedded" ? stateQuota : 0), 0);
   c.check(
     stateBytes + fields.parameters.systemStateQuota <= MAX_STATE_BYTES,

@@ -46,6 +46,7 @@ export const parameters = c.refine(
     stakeUnit: range(1, 10 ** 15),
     unbondingMs: range(1, 2 ** 48),
     jailMinViews: range(1, 1_000_000_000),
+    rollupDeposit: c.u64,
   }),
   (p) =>
     p.maxViewTimeoutMs >= p.viewTimeoutBaseMs &&

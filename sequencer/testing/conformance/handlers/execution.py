@@ -50,8 +50,11 @@ class _Chain:
         self.genesis = Genesis.from_bytes(read_hex(given["genesis"], "genesis"))
         self.executes = frozenset([given["executes"]] if "executes" in given else [])
         self.engine = ExecutionEngine(self.genesis, self.executes)
-        self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.genesis.rollups}
         self.bundles: dict[Digest, Bundle] = {}
+
+    @property
+    def names(self) -> dict[RollupId, str]:
+        return {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.engine.genesis.rollups}
 
     def restart(self) -> None:
         self.engine = ExecutionEngine.restore(
@@ -72,7 +75,7 @@ class _Chain:
             time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
             flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, closing_time_ms),
         )
-        checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
+        checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
         bundles = [each.bundle for _, each in checked if isinstance(each, SignedBundle)]
         self.engine.begin(header, checked)
         executed = finish_block(self.engine, shares, WORK_PER_STEP)
@@ -81,7 +84,7 @@ class _Chain:
         return executed
 
     def render_states(self) -> dict[str, Json]:
-        namespaces = [SYSTEM_NAMESPACE, *self.genesis.item_rules.embedded_rollups]
+        namespaces = [SYSTEM_NAMESPACE, *self.engine.genesis.item_rules.embedded_rollups]
         return {self.names[each]: _render_state(self.engine.get_state(each)) for each in namespaces}
 
     def render_roots(self) -> dict[str, Json]:
@@ -144,9 +147,9 @@ def _run_until(chain: _Chain, block: Json) -> Json:
 
 def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
     return {
-        name: {key: new.get(key) for key in before[name] | new if before[name].get(key) != new.get(key)}
+        name: {key: new.get(key) for key in before.get(name, {}) | new if before.get(name, {}).get(key) != new.get(key)}
         for name, new in after.items()
-        if new != before[name]
+        if new != before.get(name, {})
     }
 
 
@@ -185,6 +188,7 @@ _SUBJECTS = (
     "certificates",
     "claims",
     "conditions",
+    "directory",
     "embedded",
     "encrypted",
     "epochs",

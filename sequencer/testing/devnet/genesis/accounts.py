@@ -49,7 +49,7 @@ def make_accounts(derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]
 
 
 def make_stake_accounts(validators: Sequence[str], derive_seed: Callable[[str], bytes]) -> tuple[DevAccount, ...]:
-    """Create the account NAME-stake for each validator. It holds only fee units."""
+    """Create the account NAME-stake for each validator or executor. It holds only fee units."""
     seeds = {f"{name}{STAKE_SUFFIX}": derive_seed(f"stake {name}") for name in validators}
     return tuple(DevAccount(name, Ed25519Signer(seed).public_key, seed) for name, seed in seeds.items())
 

@@ -10,11 +10,13 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
 from p2p.addresses import HostPort
+from sequencer.api.results import DevAccount
 from sequencer.node.home.config import ANY_LOOPBACK_PORT
 from sequencer.node.home.home import NodeKeys
 from sequencer.node.home.member import ExecutorMember, Member, describe_executor
 from sequencer.protocol.chain.genesis import NAME_PATTERN, Genesis, GenesisExecutor
 from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.genesis.accounts import make_stake_accounts
 from sequencer.testing.devnet.genesis.rollups import RollupConfig
 
 
@@ -33,11 +35,15 @@ class ExecutorSpec:
 
     config: ExecutorConfig
     keys: NodeKeys
+    owner: DevAccount
+    """The account NAME-stake, which owns its seat."""
 
     @property
     def member(self) -> ExecutorMember:
         """Its public description."""
-        return describe_executor(self.config.name, self.config.listen, self.keys, self.config.rollup)
+        return describe_executor(
+            self.config.name, self.config.listen, self.keys, self.config.rollup, self.owner.address
+        )
 
 
 def make_default_executors(rollup: RollupConfig) -> tuple[ExecutorConfig, ...]:
@@ -55,6 +61,7 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
         ExecutorSpec(
             config,
             NodeKeys((), None, None, derive(f"{config.name} open"), derive(f"{config.name} executor")),
+            *make_stake_accounts([config.name], derive),
         )
         for config in sorted(configs, key=lambda config: config.name)
     )

@@ -35,8 +35,8 @@ MAX_LOCAL_EXECUTORS = 32
 """Limit on the total number of executors across all rollups."""
 FIRST_CHAIN_ID = 901
 """A devnet numbers its Ethereum rollups from here."""
-RANDOM_CHAIN_IDS = range(2**32, 2**52 - 20)
-"""The chain ids of other networks. Public chains rarely use these, and MetaMask refuses higher ones."""
+REGISTRATION_BYTES = 64 << 20
+"""The default quotas leave this much to the embedded rollups that register later."""
 MAX_DEFAULT_STATE_QUOTA = 128 << 20
 ETHEREUM_VMS = (EVM_VM, CLIENT_VM)
 DEFAULT_CALL_GROUP = 1
@@ -98,7 +98,9 @@ def divide_state_quota(rollups: Sequence[RollupConfig], system_quota: int) -> li
     if left < len(sharing):
         limit = MAX_STATE_BYTES - system_quota
         raise LocalError(f"--rollups: the embedded rollups have {limit} bytes in total; lower a state_quota")
-    share = min(MAX_DEFAULT_STATE_QUOTA, left // max(1, len(sharing)))
+    share = min(
+        MAX_DEFAULT_STATE_QUOTA, max(left - REGISTRATION_BYTES, left // 2, len(sharing)) // max(1, len(sharing))
+    )
     return [share if each in sharing else each.state_quota for each in rollups]
 
 

@@ -17,6 +17,7 @@ from typing import ClassVar
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.host.effects import (
     BanPeer,
@@ -164,7 +165,7 @@ class Environment:
     """Gossip items or executor votes from the node with the given index to the other nodes."""
     wall_base_ms: int
     """Wall clock at virtual time 0."""
-    check_item: Callable[[bytes], CheckedItem]
+    check_item: Callable[[bytes, ItemRules], CheckedItem]
     """The stateless checks of one item."""
     owners: dict[PublicKey, int] = field(default_factory=dict)
     """The node that holds each consensus key. By default, a validator's id is its node number."""
@@ -537,7 +538,8 @@ class SimulatedNode:
         self._scheduler.call_after(MILLISECOND, self._handle_if_current, self._incarnation, event)
 
     def _on_check_items(self, effect: CheckItems) -> None:
-        event = ItemsChecked(effect.request, tuple(map(self._environment.check_item, effect.items)))
+        rules = (self.config if self.replica is None else self.replica.engine).genesis.item_rules
+        event = ItemsChecked(effect.request, tuple(self._environment.check_item(each, rules) for each in effect.items))
         delay_us = self._rng.randint(0, MAX_CHECK_US)
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 

@@ -5,6 +5,7 @@ from sequencer_spec.generators.execution import (
     accounting,
     admission,
     claims,
+    directory,
     encrypted,
     epochs,
     executors,
@@ -50,6 +51,7 @@ HANDLERS = [
         ("claims", "Exit addresses, withdrawals and the claims of closing blocks.", claims.CLAIMS),
         ("messages", "Cross-rollup messages and reserves.", accounting.MESSAGES),
         ("inbox", "Segments of the L1 inbox, deposits and forced items.", inbox.INBOX),
+        ("directory", "The registration of rollups and the keys of executors.", directory.DIRECTORY),
         ("epochs", "Closing blocks, and what carries over to the next epoch.", epochs.EPOCHS),
     )
 ] + [

@@ -38,7 +38,7 @@ DESCRIPTION = """
     `restart` asks a node to restart from its stored state just before the block, which must change no result.
     Fields named `text` are comments.
     Output: `blocks` has one element for each listed block. "Since" below means since the previous listed block, or
-    since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the genesis or `system`.
+    since the genesis. Fees and amounts are decimal strings, and namespaces are named as in the directory or `system`.
     - `results`: each item's `id`, `status`, `reason` and `fee` just after the item was applied (A4, A17).
     The entries of an admitted INBOX item follow it in this list (B4).
     - `decisions`: the `height`, `id`, `status`, `reason` and `fee` of the decisions since, in their order (A8).
@@ -74,8 +74,12 @@ class Chain:
         self.interpreter = EthereumInterpreter(genesis)
         self.header = genesis.header
         self.commitment = compute_commitment(self.interpreter, self.header, ZERO_DIGEST)
-        self.names = {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
         self.executor = None if executes is None else Executor(self.interpreter, executes)
+
+    @property
+    def names(self) -> dict[RollupId, str]:
+        """The name of each namespace in the current directory."""
+        return {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
 
     def execute(self, items: list[bytes], get_shares: ShareSource, skipped_views: int = 0) -> list[ItemResult]:
         """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
@@ -174,9 +178,9 @@ def _run_until(chain: Chain, block: Json) -> Json:
 
 def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
     return {
-        name: {key: new.get(key) for key in sorted(before[name] | new) if before[name].get(key) != new.get(key)}
+        name: {key: new.get(key) for key in sorted(old | new) if old.get(key) != new.get(key)}
         for name, new in after.items()
-        if new != before[name]
+        if new != (old := before.get(name, {}))
     }
 
 

@@ -180,9 +180,9 @@ class Scenario:
         """Add any bytes as an item."""
         if self._segment is not None:
             self._segment.append((force(item), f"forced {text}"))
-            return self._apply(item, check_forced_item(item, self.genesis), text, expect, at)
+            return self._apply(item, check_forced_item(item, self._interpreter.genesis), text, expect, at)
         self.blocks[-1]["items"].append({"text": text, "bytes": to_hex(item)})
-        return self._apply(item, check_item(item, self.genesis), text, expect, at)
+        return self._apply(item, check_item(item, self._interpreter.genesis), text, expect, at)
 
     @contextmanager
     def segment(self) -> Iterator[None]:
@@ -239,7 +239,8 @@ class Scenario:
         One that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
         unless their rollups are `undeclared`.
         """
-        is_external = any(DELTA <= each.rollup <= ZETA for each in legs)
+        registered = self._interpreter.rollups.external - {each.id for each in self.genesis.rollups}
+        is_external = any(DELTA <= each.rollup <= ZETA or each.rollup in registered for each in legs)
         if sequence is None:
             sequence = self._interpreter.sequences.get((payer, channel), 0)
         within = 20 * is_external if within is None else within
@@ -324,10 +325,10 @@ class Scenario:
         self, attestation: Attestation, text: str, signers: Mapping[int, int] | None = None, expect: str = "COMMIT"
     ) -> Digest:
         """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
-        rollup = self.genesis.get_rollup(attestation.rollup)
+        rollup = self._interpreter.genesis.get_rollup(attestation.rollup)
         signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
         message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
-        signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcd'[key]}"), message) for key in signers.values())
+        signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcdefgh'[key]}"), message) for key in signers.values())
         names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
         item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
         return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
@@ -355,7 +356,7 @@ class Scenario:
     def _deliver(self, delivery: MessageDelivery, **options: Any) -> Digest:
         message = delivery.message
         text = f"delivery of {message.amount} {message.asset} from {NAMES[message.source]} to {ACCOUNTS[message.to]}"
-        text += f" on {NAMES[message.destination]}, under the root of height {delivery.height}"
+        text += f" on {NAMES.get(message.destination, message.destination)}, under the root of height {delivery.height}"
         return self.add(delivery.item_bytes, text, **options)
 
 

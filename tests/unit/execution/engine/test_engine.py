@@ -277,7 +277,7 @@ class CustomVM(BuiltinVM):
 
 
 def test_A8_custom_vm_commits_aborts_and_restores_together_with_builtin_ones() -> None:
-    vms = {**BUILTIN_VMS, "key_value": VMDefinition(make_factory=lambda rollup, genesis: partial(CustomVM, {}, ()))}
+    vms = {**BUILTIN_VMS, "key_value": VMDefinition(make_factory=lambda rollup, genesis: partial(CustomVM, {}, {}))}
     harness = EngineHarness()
     harness.engine = ExecutionEngine(GENESIS, vms=vms)
     committed = harness.make_bundle(make_leg(GAMMA), LEG)

@@ -20,7 +20,7 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     """If it stopped earlier, ordinary load could get a healthy rollup suspended."""
     engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
-    exchange = AttestationExchange(GENESIS, VERIFY, False, identity, engine, RankedInclusion(None, 1, None))
+    exchange = AttestationExchange(VERIFY, False, identity, engine, RankedInclusion(None, 1, None))
     chain = LogHarness(engine)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))), ())
     effects = exchange.poll(lag, at(10**6))

@@ -39,8 +39,8 @@ class SpeculationHarness:
         self.gamma = ExecutionEngine(GENESIS, frozenset({GAMMA}))
         self.delta = ExecutionEngine(GENESIS, frozenset({DELTA}))
         self.chain = LogHarness(self.gamma, self.delta)
-        self.speculation = Speculation(GENESIS, self.gamma, GAMMA)
-        self.other = Speculation(GENESIS, self.delta, DELTA)
+        self.speculation = Speculation(self.gamma, GAMMA)
+        self.other = Speculation(self.delta, DELTA)
         self.certified = KnownVerdicts()
 
     def predict(self) -> dict[Digest, VerdictAttestation]:

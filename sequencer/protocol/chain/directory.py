@@ -1,0 +1,307 @@
+"""The directory, which lists the rollups of an epoch and the keys of their executors (A50-A53).
+
+It starts as the list in the genesis. The system operations `register` and `set_executor` change it from the next epoch
+on. A *seat* is one place among a rollup's executors, and belongs to an account. The system state holds the changes:
+
+    rollup/<id>              the `Listing` of a registered rollup
+    rollup/<id>/start        its first height, once it has started
+    seat/<id>/<index>        a `SeatKeys`, once the seat's account has set a key
+    rollup_name/<name>       the id of a registered rollup
+    directory                the hash of the directory in force, once that differs from the genesis
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from functools import cached_property
+from typing import Annotated, NamedTuple, TypeAlias
+
+from msgspec import Meta, structs
+
+from sequencer.protocol.chain.genesis import (
+    CLIENT_VM,
+    DATA_VM,
+    EVM_VM,
+    MAX_CHAIN_ID,
+    MAX_EXECUTORS,
+    MAX_GAS_PER_SECOND,
+    MAX_ROLLUPS,
+    MIN_GAS_PER_SECOND,
+    NAME_PATTERN,
+    Genesis,
+    GenesisExecutor,
+    Plugin,
+    Rollup,
+    RollupKind,
+)
+from sequencer.protocol.codec import WireStruct, decode, encode
+from sequencer.protocol.committee import Committee, OptionalL1Address
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.crypto.signatures import Signer, Verifier, is_valid_public_key
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.state import make_account_key, read_account
+from sequencer.protocol.parameters import MAX_STATE_BYTES, Parameters
+from sequencer.protocol.primitives import (
+    SYSTEM_NAME,
+    Address,
+    Digest,
+    Epoch,
+    Height,
+    PublicKey,
+    RollupId,
+    Signature,
+    StateValue,
+)
+
+DIRECTORY_KEY = "directory"
+OPERATION_VMS = ("amm", "key_value", "transfer")
+"""The built-in VMs whose legs hold operations. A registered rollup may run them on validators or on executors."""
+QUOTA_UNIT = 4 << 20
+"""The state quota in bytes that one `rollup_deposit` pays for."""
+FUNDED_WEI = 10**27
+"""The balance of an Ethereum rollup's funded address. That ether is the rollup's own currency."""
+DERIVED_CHAIN_IDS = range(2**32, 2**52 - 20)
+"""Public chains rarely use these ids, and MetaMask refuses higher ones."""
+NO_KEY = bytes(32)
+"""Stands for the key of a vacant seat. It is not a valid key."""
+
+_EXECUTOR_ROLE = b"\x07"
+"""Follows the values of `KeyRole`, so that a validator's proof of possession is not an executor's."""
+_SEAT_KEYS = struct.Struct(">32s32sQ")
+
+
+class RollupRequest(WireStruct, frozen=True):
+    """The argument of `register`, in its canonical encoding."""
+
+    name: Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
+    vm: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{1,32}\Z")]
+    seats: Annotated[tuple[Address, ...], Meta(max_length=MAX_EXECUTORS)] = ()
+    """The account that owns each seat. An embedded rollup has none."""
+    plugin: Plugin | None = None
+    """None if the VM is built in."""
+    state_quota: Annotated[int, Meta(ge=0, le=MAX_STATE_BYTES)] = 0
+    """In bytes, for an embedded rollup that has state (A28)."""
+    gas_per_second: Annotated[int, Meta(ge=0, le=MAX_GAS_PER_SECOND)] = 0
+    """For an Ethereum rollup (A36)."""
+    funded_address: OptionalL1Address = b""
+    """The only account of an Ethereum rollup that starts with ether."""
+    recovery_address: OptionalL1Address = b""
+    """The L1 address that can claim the rollup's ether that no account with an exit address holds (S3)."""
+
+    @property
+    def is_ethereum(self) -> bool:
+        """Whether the rollup executes Ethereum transactions."""
+        return self.vm in (EVM_VM, CLIENT_VM)
+
+    def validate(self) -> None:
+        is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)
+        has_state = not self.seats and self.vm != DATA_VM
+        is_rated = self.gas_per_second >= MIN_GAS_PER_SECOND if self.is_ethereum else not self.gas_per_second
+        for field, is_valid, requirement in (
+            ("name", self.name != SYSTEM_NAME, f"must not be {SYSTEM_NAME!r}, which is reserved"),
+            ("plugin", is_builtin == (self.plugin is None), "must be set exactly if the VM is not built in"),
+            ("seats", self.vm != DATA_VM or not self.seats, "must be empty for a data rollup, which executes nothing"),
+            (
+                "seats",
+                not has_state or self.vm in OPERATION_VMS,
+                f"must not be empty, because validators run only {', '.join(OPERATION_VMS)} for a registered rollup",
+            ),
+            ("state_quota", has_state == bool(self.state_quota), "must be positive exactly if validators hold state"),
+            ("gas_per_second", is_rated, f"must be at least {MIN_GAS_PER_SECOND} on Ethereum VMs, and 0 on others"),
+            (
+                "funded_address",
+                len(self.funded_address) in (0, 20 * self.is_ethereum),
+                "must be empty, or have 20 bytes on an Ethereum VM",
+            ),
+            ("recovery_address", len(self.recovery_address) in (0, 20), "must be empty or have 20 bytes"),
+        ):
+            if not is_valid:
+                raise DecodeError(field, requirement)
+
+    def compute_deposit(self, parameters: Parameters) -> int:
+        """Return the fee units that registering burns. Seats cost nodes signature checks, and quotas memory."""
+        return parameters.rollup_deposit * max(1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
+
+
+def derive_chain_id(network: Digest, rollup: RollupId, payer: Address) -> int:
+    """Return a registered rollup's EIP-155 chain id. Nobody can choose one that contracts already trust (A51)."""
+    digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, network, rollup.to_bytes(4), payer)
+    return DERIVED_CHAIN_IDS[int.from_bytes(digest) % len(DERIVED_CHAIN_IDS)]
+
+
+class ExecutorKey(WireStruct, frozen=True):
+    """The argument of `set_executor`, in its canonical encoding. Build it with `make_executor_key`."""
+
+    rollup: RollupId
+    seat: Annotated[int, Meta(ge=0, lt=MAX_EXECUTORS)]
+    public_key: PublicKey
+    proof: Signature
+
+    def validate(self) -> None:
+        if not is_valid_public_key(self.public_key):
+            raise DecodeError("public_key", "is not a valid Ed25519 key")
+
+    def has_valid_proof(self, chain_id: Digest, account: Address, verifier: Verifier) -> bool:
+        """Return whether the key's holder has agreed to serve for this account on this network."""
+        return verifier(self.public_key, _compute_possession_bytes(chain_id, account, self.public_key), self.proof)
+
+
+def make_executor_key(chain_id: Digest, account: Address, rollup: RollupId, seat: int, signer: Signer) -> ExecutorKey:
+    """Sign the proof of possession. The result holds no secret, and only `account` can submit it."""
+    proof = signer.sign(_compute_possession_bytes(chain_id, account, signer.public_key))
+    return ExecutorKey(rollup, seat, signer.public_key, proof)
+
+
+def _compute_possession_bytes(chain_id: Digest, account: Address, key: PublicKey) -> bytes:
+    return b"SSQK" + chain_id + account + _EXECUTOR_ROLE + key
+
+
+class SeatKeys(NamedTuple):
+    """The newest key of a seat, and the one that serves until the newest takes effect."""
+
+    previous: PublicKey = NO_KEY
+    newest: PublicKey = NO_KEY
+    first_epoch: Epoch = 0
+    """The first epoch in which `newest` serves."""
+
+    def get_key(self, epoch: Epoch) -> PublicKey:
+        """Return the key of the current or next epoch."""
+        return self.newest if epoch >= self.first_epoch else self.previous
+
+    def to_bytes(self) -> bytes:
+        return _SEAT_KEYS.pack(*self)
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> SeatKeys:
+        return cls(*_SEAT_KEYS.unpack(data))
+
+
+class DirectoryEntry(WireStruct, frozen=True):
+    """A rollup in the directory of an epoch."""
+
+    rollup: Rollup
+    """It omits the initial state, which the genesis determines."""
+    funded_address: OptionalL1Address = b""
+    first_height: Height = 0
+    """The height of the first block that can order its items, and 0 for a rollup of the genesis."""
+
+
+Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Meta(max_length=MAX_ROLLUPS)]
+
+
+class Listing(WireStruct, frozen=True):
+    """The part of a registered rollup that never changes."""
+
+    request: RollupRequest
+    chain_id: Annotated[int, Meta(ge=0, le=MAX_CHAIN_ID)]
+
+    def to_entry(self, rollup: RollupId, first_height: Height = 0) -> DirectoryEntry:
+        """Return the rollup with vacant seats. They are named after it, with their index as one hexadecimal digit."""
+        request = self.request
+        seats = (GenesisExecutor(f"{request.name[:30]}-{i:x}", NO_KEY, each) for i, each in enumerate(request.seats))
+        described = Rollup(
+            id=rollup,
+            name=request.name,
+            vm=request.vm,
+            kind=RollupKind.EXTERNAL if request.seats else RollupKind.EMBEDDED,
+            state=(),
+            executors=tuple(seats),
+            chain_id=self.chain_id,
+            plugin=request.plugin,
+            recovery_address=request.recovery_address,
+            state_quota=request.state_quota,
+            gas_per_second=request.gas_per_second,
+        )
+        return DirectoryEntry(described, request.funded_address, first_height)
+
+
+def make_listing_key(rollup: RollupId) -> str:
+    """Return the system key of a registered rollup's `Listing`."""
+    return f"rollup/{rollup}"
+
+
+def make_start_key(rollup: RollupId) -> str:
+    """Return the system key of a registered rollup's first height."""
+    return f"rollup/{rollup}/start"
+
+
+def make_seat_key(rollup: RollupId, seat: int) -> str:
+    """Return the system key of a seat's `SeatKeys`."""
+    return f"seat/{rollup}/{seat}"
+
+
+def make_rollup_name_key(name: str) -> str:
+    """Return the system key of the id of the registered rollup with this name."""
+    return f"rollup_name/{name}"
+
+
+def hash_directory(encoded: bytes) -> Digest:
+    """Return the value of `DIRECTORY_KEY` for an encoded directory."""
+    return hash_tagged(Tag.DIRECTORY, encoded)
+
+
+def decode_directory(data: bytes) -> Directory:
+    """Decode a directory, or raise `DecodeError`."""
+    directory: Directory = decode(data, Directory, "directory")
+    return directory
+
+
+class AmendedGenesis(Genesis, frozen=True, kw_only=True):
+    """A genesis whose `rollups` are those of a later directory. Its bytes and its chain id are the original ones."""
+
+    base: Genesis
+    directory: Directory
+
+    @property
+    def original(self) -> Genesis:
+        return self.base
+
+    def to_bytes(self) -> bytes:
+        return self.base.to_bytes()
+
+    @cached_property
+    def chain_id(self) -> Digest:
+        return self.base.chain_id
+
+    @cached_property
+    def committee(self) -> Committee:
+        return self.base.committee
+
+    @cached_property
+    def directory_digest(self) -> bytes:
+        return hash_directory(encode(self.directory))
+
+    def get_first_height(self, rollup: RollupId) -> Height:
+        return next(each.first_height for each in self.directory if each.rollup.id == rollup)
+
+
+def list_entries(genesis: Genesis) -> Directory:
+    """Return the directory that a genesis reflects."""
+    if isinstance(genesis, AmendedGenesis):
+        return genesis.directory
+    entries = []
+    for rollup in genesis.rollups:
+        seats = tuple(structs.replace(each, account=each.account or each.public_key) for each in rollup.executors)
+        entries.append(DirectoryEntry(structs.replace(rollup, state=(), executors=seats)))
+    return tuple(entries)
+
+
+def amend_genesis(genesis: Genesis, directory: Sequence[DirectoryEntry]) -> AmendedGenesis:
+    """Return the genesis with the rollups of a directory, each with its initial state."""
+    base, rollups = genesis.original, []
+    states = {rollup.id: rollup.state for rollup in base.rollups}
+    for entry in directory:
+        state = states[entry.rollup.id] if entry.rollup.id in states else _make_standard_state(base, entry)
+        rollups.append(structs.replace(entry.rollup, state=state))
+    fields = structs.asdict(base) | {"rollups": tuple(rollups)}
+    return AmendedGenesis(**fields, base=base, directory=tuple(directory))
+
+
+def _make_standard_state(genesis: Genesis, entry: DirectoryEntry) -> tuple[tuple[str, StateValue], ...]:
+    """Return the state with which a registered rollup starts (A53)."""
+    state = dict(genesis.ethereum_state if entry.rollup.chain_id else ())
+    if entry.funded_address:
+        account = read_account(state, entry.funded_address)._replace(balance=FUNDED_WEI)
+        state[make_account_key(entry.funded_address)] = account.to_bytes()
+    return tuple(sorted(state.items()))

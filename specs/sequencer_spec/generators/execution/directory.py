@@ -1,0 +1,226 @@
+"""Cases for the registration of rollups and the replacement of executors' keys."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from eth_hash.auto import keccak
+
+from sequencer_spec.encoding import U32_MAX, encode
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BOB,
+    DELTA,
+    EPSILON,
+    ZETA,
+    make_genesis,
+    make_rollup,
+)
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put
+from sequencer_spec.generators.samples import get_key, get_seed
+from sequencer_spec.signatures import sign
+from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
+from sequencer_spec.types.genesis import Genesis, Plugin
+
+NEW = ZETA + 1
+CONTRACT = bytes(19) + b"\x01"
+STANDARD_STATE = (
+    (f"a/{CONTRACT.hex()}", (1).to_bytes(8) + bytes(32) + keccak(b"\x00")),
+    (f"c/{keccak(bytes(1)).hex()}/0", b"\x00"),
+)
+
+
+def make_network(last_id: int = 0, **options: Any) -> Genesis:
+    """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
+    genesis = make_genesis(has_executors=True, **{"epoch_ms": 3_000, "rollup_deposit": 1_000_000, **options})
+    rollups = [
+        replace(rollup, executors=tuple(replace(each, account=BOB) for each in rollup.executors))
+        for rollup in genesis.rollups
+    ]
+    rollups += [make_rollup(last_id, "last", "data", {})] if last_id else []
+    return replace(genesis, rollups=tuple(rollups), ethereum_state=STANDARD_STATE)
+
+
+DIRECTORY = Suite(make_network)
+
+
+def register(s: Scenario, name: str, vm: str, expect: str = "COMMIT", payer: bytes = ALICE, **fields: Any) -> None:
+    """Add an item that registers a rollup."""
+    call = op("register", encode(RollupRequest(name, vm, **fields)))
+    s.bundle(leg(0, call, signer=payer), payer=payer, expect=expect)
+
+
+def set_executor(
+    s: Scenario, rollup: int, seat: int, key: str, expect: str = "COMMIT", payer: bytes = BOB, owner: bytes = b""
+) -> None:
+    """Add an item that sets a key, whose proof names `owner` or else the payer."""
+    proof = sign(get_seed(key), compute_possession_bytes(s.genesis.chain_id, owner or payer, get_key(key)))
+    call = op("set_executor", encode(ExecutorKey(rollup, seat, get_key(key), proof)))
+    s.bundle(leg(0, call, signer=payer), payer=payer, expect=expect)
+
+
+@DIRECTORY.case("embedded rollups start with the next epoch", "A50.1 A50.2 A50.3 A51.3 A53.1")
+def _(s: Scenario) -> None:
+    register(s, "news", "data")
+    register(s, "notes", "key_value", state_quota=(4 << 20) + 1)
+    s.advance(2)
+    s.bundle(leg(NEW, entries=[b"early"]), expect="UNKNOWN_ROLLUP")
+    s.advance(restart=True)
+    s.bundle(leg(NEW, entries=[b"first"]), put(NEW + 1))
+    s.advance(3, restart=True)
+
+
+@DIRECTORY.case("a registered rollup has the state quota that it paid for", "A53.1")
+def _(s: Scenario) -> None:
+    register(s, "notes", "key_value", state_quota=50)
+    s.advance(3)
+    s.bundle(put(NEW, "kv/a"))
+    s.bundle(put(NEW, "kv/b"), expect="STATE_FULL")
+
+
+@DIRECTORY.case("an external rollup starts once every seat has a key", "A50.2 A50.3 A52.3 A53.1")
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", seats=(BOB, ALICE))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(3)
+    s.bundle(put(NEW), within=20, expect="UNKNOWN_ROLLUP")
+    set_executor(s, NEW, 1, "new-b", payer=ALICE)
+    register(s, "news", "data")
+    s.advance(restart=True)
+    s.advance(2)
+    s.yes(s.bundle(put(ALPHA), put(NEW)), NEW)
+
+
+@DIRECTORY.case("a new rollup cannot export more than it has received", "A53.2")
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", seats=(BOB,))
+    set_executor(s, NEW, 0, "new-a")
+    s.advance(3)
+    s.yes(s.bundle(leg(ALPHA, op("burn", "usd", 5)), leg(NEW, op("mint", "usd", ALICE, 5))), NEW)
+    theft = s.bundle(leg(NEW, op("burn", "usd", 6)), leg(ALPHA, op("mint", "usd", ALICE, 6)), expect="RESERVE:new")
+    s.yes(theft, NEW, is_false=True)
+    s.yes(s.bundle(leg(NEW, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", ALICE, 5))), NEW)
+    s.advance(2)
+
+
+@DIRECTORY.case("only bundles from its first height on can send to a new rollup", "A53.3")
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", state_quota=1_000)
+    s.advance(2)
+    send = leg(ALPHA, op("send", NEW, "usd", BOB, 5))
+    blocker = s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 1)), put(DELTA))
+    s.bundle(send, expect="NO:alpha:BAD_DESTINATION@*", at=4)
+    s.advance()
+    s.yes(blocker)
+    s.bundle(send)
+    s.advance()
+    s.deliver(ALPHA, 4)
+    s.advance()
+
+
+@DIRECTORY.case("Ethereum rollups get a derived chain id and the standard state", "A51.3 A53.1")
+def _(s: Scenario) -> None:
+    terms: dict[str, Any] = {"seats": (BOB,), "gas_per_second": 4_000_000}
+    register(s, "one", "evm", funded_address=b"\x11" * 20, **terms)
+    register(s, "two", "evm", funded_address=CONTRACT, **terms)
+    register(s, "three", "client", **terms)
+    register(s, "four", "counter", seats=(BOB,), plugin=Plugin("1", False), recovery_address=b"\x22" * 20)
+    for index in range(4):
+        set_executor(s, NEW + index, 0, f"key {index}")
+    s.advance(2)
+    s.advance(restart=True)
+
+
+@DIRECTORY.case("a request that no node could serve is malformed", "A51.1")
+def _(s: Scenario) -> None:
+    gas, plugin = 4_000_000, Plugin("1", False)
+    requests: list[tuple[str, dict[str, Any]]] = [
+        ("evm", {"gas_per_second": gas, "state_quota": 1}),
+        ("client", {"gas_per_second": gas, "state_quota": 1}),
+        ("counter", {"plugin": plugin, "state_quota": 1}),
+        ("counter", {"seats": (BOB,)}),
+        ("transfer", {"seats": (BOB,), "plugin": plugin}),
+        ("transfer", {"seats": (BOB,) * 17}),
+        ("transfer", {}),
+        ("transfer", {"seats": (BOB,), "state_quota": 1}),
+        ("transfer", {"seats": (BOB,), "gas_per_second": gas}),
+        ("transfer", {"seats": (BOB,), "funded_address": CONTRACT}),
+        ("evm", {"seats": (BOB,), "gas_per_second": gas - 1}),
+        ("evm", {"seats": (BOB,), "gas_per_second": gas, "funded_address": b"short"}),
+        ("data", {"seats": (BOB,)}),
+        ("data", {"recovery_address": b"short"}),
+    ]
+    for vm, fields in requests:
+        register(s, "new", vm, "MALFORMED", **fields)
+    register(s, "system", "data", "MALFORMED")
+
+
+@DIRECTORY.case("names and state quotas are handed out once", "A51.2")
+def _(s: Scenario) -> None:
+    register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
+    register(s, "new", "transfer", seats=(BOB,))
+    register(s, "new", "data", "NO:system:NAME_TAKEN@*", BOB)
+    free = (512 << 20) - sum(s.genesis.state_quotas.values())
+    register(s, "large", "amm", "NO:system:QUOTA_FULL@*", state_quota=free + 1)
+    register(s, "large", "amm", state_quota=free)
+    register(s, "small", "amm", "NO:system:QUOTA_FULL@*", state_quota=1)
+
+
+@DIRECTORY.case("the deposit is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
+def _(s: Scenario) -> None:
+    register(s, "new", "transfer", "NO:system:INSUFFICIENT@*", seats=(BOB,) * 3)
+    register(s, "new", "transfer", seats=(BOB,) * 2)
+
+
+@DIRECTORY.case("the last rollup id can be taken once", "A51.2", last_id=U32_MAX - 1)
+def _(s: Scenario) -> None:
+    register(s, "one", "data")
+    register(s, "two", "data", "NO:system:DIRECTORY_FULL@*")
+
+
+@DIRECTORY.case("a certificate under a replaced key fails from the next epoch on", "A50.1 A52.3")
+def _(s: Scenario) -> None:
+    set_executor(s, EPSILON, 0, "epsilon-b")
+    set_executor(s, EPSILON, 0, "epsilon-c")
+    s.advance(2, restart=True)
+    first, second = s.bundle(put(EPSILON, "kv/a")), s.bundle(put(EPSILON, "kv/b"))
+    s.yes(first, EPSILON, signers={0: 2}, expect="BAD_SIGNATURE")
+    s.yes(first, EPSILON)
+    s.advance()
+    s.yes(second, EPSILON, expect="BAD_SIGNATURE")
+    s.yes(second, EPSILON, signers={0: 1}, expect="BAD_SIGNATURE")
+    s.advance(restart=True)
+    s.yes(second, EPSILON, signers={0: 2})
+
+
+@DIRECTORY.case("a verdict that the log has stored outlives its key", "A52.4")
+def _(s: Scenario) -> None:
+    set_executor(s, EPSILON, 0, "epsilon-b")
+    register(s, "news", "data")
+    bundle = s.bundle(put(DELTA), put(EPSILON), at=4)
+    s.yes(bundle, EPSILON)
+    s.advance(3)
+    s.yes(bundle, DELTA)
+
+
+@DIRECTORY.case("only a seat's account sets its key, and no key serves twice", "A52.1 A52.2")
+def _(s: Scenario) -> None:
+    set_executor(s, DELTA, 0, "fresh", "BAD_SIGNATURE", owner=ALICE)
+    s.bundle(leg(0, op("set_executor", encode(ExecutorKey(DELTA, 0, bytes(32), bytes(64))))), expect="MALFORMED")
+    for rollup, seat in ((DELTA, 3), (ALPHA, 0), (NEW, 0)):
+        set_executor(s, rollup, seat, "fresh", "NO:system:NO_SEAT@*")
+    set_executor(s, DELTA, 0, "fresh", "NO:system:NOT_ALLOWED@*", ALICE)
+    set_executor(s, DELTA, 0, "fresh")
+    for key in ("fresh", "delta-a", "zeta-a", "v0"):
+        set_executor(s, DELTA, 1, key, "NO:system:KEY_TAKEN@*")
+
+
+@DIRECTORY.case("a full system state still lets each seat get one key per epoch", "A52.5", room=0)
+def _(s: Scenario) -> None:
+    set_executor(s, DELTA, 0, "first")
+    set_executor(s, DELTA, 0, "second", "STATE_FULL")
+    register(s, "news", "data", "STATE_FULL", BOB)
+    s.advance(3)
+    set_executor(s, DELTA, 0, "second")

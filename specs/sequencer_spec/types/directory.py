@@ -1,0 +1,73 @@
+"""The arguments of `register` and `set_executor`, and the entries of a directory (directory.md)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from sequencer_spec.encoding import U32, U64, Pattern, Range, require
+from sequencer_spec.signatures import is_valid_public_key, verify
+from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, MAX_STATE_BYTES, Name, Plugin, Rollup
+from sequencer_spec.types.primitives import SYSTEM_NAME, Address, Digest, OptionalL1Address, PublicKey, Signature
+
+OPERATION_VMS = ("amm", "key_value", "transfer")
+
+
+@dataclass(frozen=True)
+class RollupRequest:
+    """The argument of `register` (A51)."""
+
+    name: Name
+    vm: Annotated[str, Pattern(r"[A-Za-z0-9._-]{1,32}")]
+    seats: Annotated[tuple[Address, ...], Range(0, 16)] = ()
+    plugin: Plugin | None = None
+    state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 0
+    gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
+    funded_address: OptionalL1Address = b""
+    recovery_address: OptionalL1Address = b""
+
+    @property
+    def is_ethereum(self) -> bool:
+        return self.vm in (EVM_VM, CLIENT_VM)
+
+    def validate(self) -> None:
+        is_builtin = self.is_ethereum or self.vm in (DATA_VM, *OPERATION_VMS)
+        require(self.name != SYSTEM_NAME, "the name of namespace 0 is reserved")
+        require(is_builtin == (self.plugin is None), "exactly the other VMs are plug-ins")
+        require(self.vm != DATA_VM if self.seats else self.vm in (DATA_VM, *OPERATION_VMS), "the kind suits the VM")
+        require(bool(self.state_quota) == (not self.seats and self.vm != DATA_VM), "embedded state needs a quota")
+        is_rated = self.gas_per_second >= 4_000_000 if self.is_ethereum else self.gas_per_second == 0
+        require(is_rated, "exactly the Ethereum rollups have a gas rate")
+        require(not self.funded_address or self.is_ethereum, "only an Ethereum rollup funds an address")
+        require({len(self.funded_address), len(self.recovery_address)} <= {0, 20}, "an address has 20 bytes")
+
+
+@dataclass(frozen=True)
+class ExecutorKey:
+    """The argument of `set_executor` (A52)."""
+
+    rollup: U32
+    seat: Annotated[int, Range(0, 15)]
+    public_key: PublicKey
+    proof: Signature
+
+    def validate(self) -> None:
+        require(is_valid_public_key(self.public_key), "the key must have prime order")
+
+    def verify(self, chain_id: Digest, account: Address) -> None:
+        message = compute_possession_bytes(chain_id, account, self.public_key)
+        require(verify(self.public_key, message, self.proof), "invalid proof of possession")
+
+
+def compute_possession_bytes(chain_id: Digest, account: Address, key: PublicKey) -> bytes:
+    """Return the message of an executor's proof of possession."""
+    return b"SSQK" + chain_id + account + b"\x07" + key
+
+
+@dataclass(frozen=True)
+class DirectoryEntry:
+    """A rollup without its initial state (A50)."""
+
+    rollup: Rollup
+    funded_address: OptionalL1Address = b""
+    first_height: U64 = 0
