@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 import trio
 
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.adapter.process import find_anvil
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.assets import make_balance_key
@@ -25,6 +24,7 @@ from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.sdk.bridge import Bridge, L1Client, L1Error
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
 from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.devnet.anvil import find_anvil
 from sequencer.testing.devnet.api import Devnet
 
 ONE_ETHER = 10**9

@@ -1,11 +1,10 @@
-"""The `node` command, which runs one node, and its subcommands for the node's settings, state and execution client."""
+"""The `node` command, which runs one node, and its subcommands for the node's settings and state."""
 
 from __future__ import annotations
 
 import gc
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,7 +15,7 @@ from sequencer.api.keys import read_passphrase
 from sequencer.cli.common import Archive, CommandError, JsonFlag, NodeHome, PassphraseFile, StopWhenStdinCloses
 from sequencer.cli.exports import export
 from sequencer.cli.output import print_diagnostic, print_json, print_result
-from sequencer.node.signals import defer_signals, handle_node_signals, run_until_signal
+from sequencer.node.signals import handle_node_signals
 from sequencer.protocol.errors import LocalError
 
 if TYPE_CHECKING:
@@ -24,10 +23,8 @@ if TYPE_CHECKING:
 
 app = Typer(subcommand_metavar="[COMMAND [ARGS]...]")
 config_app = Typer(help="Check, edit and document a node's config.toml.")
-adapter_app = Typer(help="Serve the execution API for an executor.")
 app.command()(export)
 app.add_typer(config_app, name="config")
-app.add_typer(adapter_app, name="adapter")
 
 
 @app.callback(invoke_without_command=True)
@@ -166,34 +163,3 @@ def _check_behaviours(config: NodeConfig) -> None:
         from sequencer.testing.byzantine.node_hooks import check_behaviours
 
         check_behaviours(config.devnet)
-
-
-@adapter_app.command()
-def anvil(
-    listen: Annotated[str, Option(metavar="HOST:PORT", help="Port 0 picks a free port.")] = "127.0.0.1:8551",
-    as_json: JsonFlag = False,
-) -> None:
-    """Run anvil from PATH for one executor, whose executor.adapter_url names this address.
-
-    The executor supplies the genesis and the blocks. The API has no authentication, so keep the address private.
-    """
-    import trio
-
-    from p2p.addresses import HostPort
-    from p2p.errors import ConfigurationError, ListenError
-    from sequencer.node.executor.adapter.process import find_anvil
-    from sequencer.node.executor.adapter.server import serve_anvil_adapter
-
-    def announce(url: str) -> None:
-        if as_json:
-            print_json({"event": "listening", "url": url})
-        else:
-            print_diagnostic(f"the anvil adapter is listening on {url}")
-
-    find_anvil()
-    try:
-        with defer_signals() as stop:
-            serve = partial(serve_anvil_adapter, HostPort.parse(listen), announce)
-            trio.run(run_until_signal, serve, lambda: None, stop)
-    except* (ConfigurationError, ListenError, ValueError) as errors:
-        raise CommandError(f"--listen {listen}: {errors.exceptions[0]}") from None

@@ -29,7 +29,8 @@ from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
-from sequencer.node.executor.client_services import check_client, run_client_services
+from sequencer.node.executor.client_runner import check_client
+from sequencer.node.executor.client_services import run_client_services
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError

@@ -9,7 +9,7 @@ import re
 import ssl
 from abc import abstractmethod
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from functools import cache
 from typing import Any, TypeAlias, TypeVar
@@ -193,7 +193,15 @@ class Connection(AsyncResource):
 class Endpoint(RpcCaller):
     """A pool of keep-alive connections to one node. Calls may run concurrently."""
 
-    def __init__(self, url: str, max_response_bytes: int = MAX_RESPONSE_BYTES, *, name: str | None = None) -> None:
+    def __init__(
+        self,
+        url: str,
+        max_response_bytes: int = MAX_RESPONSE_BYTES,
+        *,
+        name: str | None = None,
+        timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
+        auth: httpx.Auth | None = None,
+    ) -> None:
         """Take a URL such as `http://[::1]:8600` or `https://example.org/prefix`. `ws` and `wss` are synonyms.
 
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
@@ -210,7 +218,8 @@ class Endpoint(RpcCaller):
         self._tls = _load_tls_context(*trusted) if self._is_tls else _NO_TLS
         self._http = httpx.AsyncClient(
             verify=self._tls,
-            timeout=httpx.Timeout(RESPONSE_TIMEOUT_SECONDS, connect=CONNECT_TIMEOUT_SECONDS),
+            timeout=httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS),
+            auth=auth,
             limits=httpx.Limits(max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0),
             headers={"content-type": "application/json", "accept-encoding": "identity"},
             trust_env=False,
@@ -227,20 +236,37 @@ class Endpoint(RpcCaller):
             await self._http.aclose()
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
-        if self._http.is_closed:  # Another task may close the endpoint at any time, and httpx would raise RuntimeError.
-            raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
-        try:
-            status, body = await self._post(encode_json(request).encode(), path)
-        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.InvalidURL) as error:
-            raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
-        except (httpx.HTTPError, ValueError, RecursionError) as error:
-            raise UnreachableError(f"{self.url}: {_describe(error)}") from None
+        status, body = await self._exchange(request, path)
         response = _parse_response(body)
         if "result" in response and response.get("id") == request["id"]:
             return response["result"]
         raise _make_error(self.url, response, status)
+
+    async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
+        """Make calls in one request and return their results in order. Raise like `call` if any of them fails."""
+        requests = [{"jsonrpc": "2.0", "id": i, "method": name, "params": each} for i, (name, each) in enumerate(calls)]
+        status, body = await self._exchange(requests, "")
+        try:
+            responses = {each["id"]: each for each in json.loads(body)}
+            ordered = [responses[index] for index in range(len(calls))]
+        except (ValueError, RecursionError, KeyError, TypeError):
+            raise _make_error(self.url, _parse_response(body), status) from None
+        for response in ordered:
+            if "result" not in response:
+                raise _make_error(self.url, response, status)
+        return [each["result"] for each in ordered]
+
+    async def _exchange(self, request: object, path: str) -> tuple[int, bytearray]:
+        if self._http.is_closed:  # Another task may close the endpoint at any time, and httpx would raise RuntimeError.
+            raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
+        try:
+            return await self._post(encode_json(request).encode(), path)
+        except (httpx.ConnectError, httpx.ConnectTimeout, httpx.InvalidURL) as error:
+            raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
+        except (httpx.HTTPError, ValueError, RecursionError) as error:
+            raise UnreachableError(f"{self.url}: {_describe(error)}") from None
 
     def _make_url(self, target: str = "") -> httpx.URL:
         query = self._query.replace("?", "&", 1) if "?" in target else self._query
@@ -300,7 +326,9 @@ def _make_error(url: str, response: Mapping[str, object], status: int | None = N
     error = response.get("error")
     if not isinstance(error, dict) or type(error.get("code")) is not int:
         prefix = f"HTTP {status} {httpx.codes.get_reason_phrase(status)}; " if status else ""
-        return UnreachableError(f"{url}: {prefix}the response is not JSON-RPC")
+        return UnreachableError(
+            f"{url}: {prefix}the response is not JSON-RPC", check=f"http.{status}" if status else ""
+        )
     data = error.get("data")
     if isinstance(data, str):  # Ethereum's methods return the revert data like this.
         data = {"data": data}

@@ -14,7 +14,7 @@ from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.builtin import amm, key_value, transfer, withdrawal
 from sequencer.vm.builtin.interpreter import BuiltinVM
-from sequencer.vm.client import make_client_factory
+from sequencer.vm.client.vm import make_client_factory
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.factory import make_rollup_factory
 from sequencer.vm.interface import VMFactory

@@ -144,7 +144,7 @@ def devnet(
         import trio
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
-        from sequencer.node.executor.client_services import check_client
+        from sequencer.node.executor.client_runner import check_client
         from sequencer.node.process import preload
         from sequencer.protocol.ethereum.native import LOAD_ERROR
         from sequencer.testing.devnet.anvil import DEFAULT_PORT

@@ -7,8 +7,11 @@ restart because the executor's snapshots include them and replay finds the later
 
 from __future__ import annotations
 
+from msgspec import structs
+
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import WireStruct, cached_property
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import Digest, Height
@@ -17,6 +20,8 @@ from sequencer.vm.evaluation import RollupResult
 
 AUDITED_HEIGHTS = 1_024
 """The number of recent heights whose certified roots an executor can check."""
+MAX_KEPT_CERTIFICATES = 8_192
+"""The number of certificates that are kept as evidence until an execution client has built their blocks (A38)."""
 MAX_REPEATED_DISPUTES = 16
 """Beyond this number for one offence, a dispute is kept only if it names a new signer or freezes the rollup."""
 
@@ -65,6 +70,10 @@ class Auditor:
         """The digest of the correct root attestation at each recent height."""
         self._verdicts: dict[Digest, dict[Digest, ExecutorCertificate]] = {}
         """Certificates by bundle id and assumption. The pending table bounds them, but does not keep signatures."""
+        self.kept: dict[Digest, ExecutorCertificate] = {}
+        """Recent certificates that only an execution client can check. A YES is under its bundle's id, and roots are
+        under their block's hash. Snapshots omit them.
+        """
         for files in record.verdicts:
             for file in files:
                 self.on_certificate(decode_certificate_file(file))
@@ -80,13 +89,20 @@ class Auditor:
         self._roots[height] = RootAttestation(entry.namespace, height, entry.resolved_height, *roots).digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
-    def on_certificate(self, certificate: ExecutorCertificate) -> None:
-        """Check admitted roots, or keep an admitted verdict until its bundle is decided."""
+    def on_certificate(self, certificate: ExecutorCertificate, has_client: bool = False) -> None:
+        """Check admitted roots, or keep an admitted verdict until its bundle is decided.
+
+        If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
+        """
         match attestation := certificate.attestation:
             case VerdictAttestation():
                 self._verdicts.setdefault(attestation.bundle_id, {})[attestation.assumption] = certificate
-            case RootAttestation() if self._roots.get(attestation.height) not in (None, attestation.digest):
-                self._report(certificate, "false roots", freezes=False)
+            case RootAttestation():
+                if has_client:
+                    self._keep(attestation.receipt_root, certificate)
+                    attestation = structs.replace(attestation, receipt_root=ZERO_DIGEST)
+                if self._roots.get(attestation.height) not in (None, attestation.digest):
+                    self._report(certificate, "false roots", freezes=False)
 
     def check_verdict(self, certified: VerdictAttestation, result: RollupResult, is_committed: bool) -> bool:
         """Return whether a verdict under the final assumption equals the local result. If not, record a dispute."""
@@ -101,9 +117,15 @@ class Auditor:
         self._report(self._verdicts[certified.bundle_id][certified.assumption], offence, freezes=is_committed)
         return False
 
-    def get_certificate(self, bundle_id: Digest, assumption: Digest) -> ExecutorCertificate:
-        """Return an admitted verdict certificate of an undecided bundle."""
-        return self._verdicts[bundle_id][assumption]
+    def keep_certificate(self, bundle_id: Digest, assumption: Digest) -> None:
+        """Keep the certificate with which a bundle commits, if it has one."""
+        if (certificate := self._verdicts.get(bundle_id, {}).get(assumption)) is not None:
+            self._keep(bundle_id, certificate)
+
+    def _keep(self, subject: Digest, certificate: ExecutorCertificate) -> None:
+        self.kept[subject] = certificate
+        if len(self.kept) > MAX_KEPT_CERTIFICATES:
+            del self.kept[next(iter(self.kept))]
 
     def on_decided(self, bundle_id: Digest) -> None:
         """Discard a bundle's certificates."""

@@ -246,6 +246,7 @@ class Coordinator:
             outcome = self._find_outcome(item, bundle)
         if outcome is None or outcome.status is Status.COMMIT:
             deliveries.reserve_sends(self._system, item.sends)
+            self.runner.on_admitted(item, bundle)
         if outcome is None:
             self._defer(item, bundle, run, max_fee)
             if is_ready_for_evm(item):
@@ -395,8 +396,7 @@ class Coordinator:
         attestation = certificate.attestation
         rejection = self.check_attestation(attestation)
         if rejection is None:
-            if attestation.rollup in self._auditors and self.runner.is_local(attestation.rollup):
-                self._auditors[attestation.rollup].on_certificate(certificate)
+            self.runner.on_certificate(certificate)
             match attestation:
                 case VerdictAttestation():
                     self._enqueue(certificates.store_verdict(attestation, self._table))

@@ -20,9 +20,12 @@ from sequencer.execution.atomicity.state_quota import Growth, measure_growth
 from sequencer.execution.messaging.deliveries import apply_delivery
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import InvariantViolation
+from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import RollupId
+from sequencer.vm.client.vm import ClientVM
 from sequencer.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
 from sequencer.vm.interface import VM, BlockContext, Outputs
 
@@ -63,6 +66,26 @@ class BundleRunner:
         """Return whether this node executes the rollup."""
         return rollup in self._vms and rollup not in self.frozen
 
+    def _get_client(self, rollup: RollupId) -> ClientVM | None:
+        vm = self._vms.get(rollup) if rollup in self._auditors else None
+        return vm if isinstance(vm, ClientVM) else None
+
+    def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
+        """Queue a bundle that does not abort at its position for the blocks of an execution client (A38)."""
+        for rollup in bundle.declared_gas:
+            if (vm := self._get_client(rollup)) is not None:
+                vm.on_admitted(bundle, item.position)
+
+    def on_certificate(self, certificate: ExecutorCertificate) -> None:
+        """Audit an admitted certificate if this node executes its rollup (A12)."""
+        attestation = certificate.attestation
+        if attestation.rollup not in self._auditors or not self.is_local(attestation.rollup):
+            return
+        vm = self._get_client(attestation.rollup)
+        self._auditors[attestation.rollup].on_certificate(certificate, has_client=vm is not None)
+        if vm is not None and isinstance(attestation, RootAttestation):
+            vm.on_certified(attestation)
+
     def run_embedded(self, item: PendingItem, bundle: Bundle) -> TentativeRun:
         """Run the embedded rollups that have no verdict yet and no unresolved ancestors.
 
@@ -87,7 +110,7 @@ class BundleRunner:
         return run
 
     def abort(self, item: PendingItem, bundle: Bundle) -> None:
-        """Audit an aborted bundle's certified verdicts and obtain the details of a NO. The state is unchanged."""
+        """Audit an aborted bundle's certified verdicts and obtain the details of a NO. Its legs change nothing."""
         for participant in item.participants.values():
             if participant.is_external and participant.verdict is not None and self.is_local(participant.rollup):
                 run = self._run(item, bundle, (participant,))
@@ -95,6 +118,8 @@ class BundleRunner:
                 if is_known and self._check_verdict(bundle, participant, run, is_committed=False):
                     participant.failure = run.evaluation.failures.get(participant.rollup)
                 run.revert()
+            if (vm := self._get_client(participant.rollup)) is not None:
+                vm.on_decided(bundle, Status.ABORT)
 
     def _check_verdict(self, bundle: Bundle, participant: Participant, run: TentativeRun, is_committed: bool) -> bool:
         certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
@@ -152,6 +177,10 @@ class BundleRunner:
     ) -> None:
         """Apply the legs of an external rollup, or freeze it if the result differs from the certificate (A12)."""
         rollup = participant.rollup
+        if (vm := self._get_client(rollup)) is not None:
+            vm.on_decided(bundle, Status.COMMIT)
+            self._auditors[rollup].keep_certificate(bundle.id, participant.final_assumption or ZERO_DIGEST)
+            return
         run = self._run(item, bundle, (participant,))
         if not item.needs_no_verdict and not self._check_verdict(bundle, participant, run, is_committed=True):
             run.revert()

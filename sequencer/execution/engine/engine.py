@@ -57,9 +57,11 @@ from sequencer.protocol.items.outcome import Rejection
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
 from sequencer.protocol.results.claims import EpochClaims, compute_claims_root
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.results.proofs import encode_certificate_file
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.client.vm import ClientVM
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.interface import VM, BlockContext
@@ -261,13 +263,15 @@ class ExecutionEngine(ExecutedState):
         audited = (dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
         return (*audited, *self._client_disputes)
 
-    def freeze(self, rollup: RollupId, dispute: Dispute) -> None:
-        """Freeze a rollup whose execution client contradicts a committed block (A38).
+    def freeze(self, rollup: RollupId, subject: Digest, offence: str) -> None:
+        """Freeze a rollup whose execution client contradicts the YES on a bundle or a certified block hash (A38).
 
-        Snapshots omit this but keep the block. After a restart the rollup freezes again unless the client was repaired.
+        `subject` is that bundle's id or that hash. Snapshots omit the freeze, so the client is checked again after a
+        restart.
         """
         self._contradicted.add(rollup)
-        self._client_disputes.append(dispute)
+        if (certificate := self._auditors[rollup].kept.get(subject)) is not None:
+            self._client_disputes.append(Dispute(encode_certificate_file(certificate), offence))
 
     @property
     def is_busy(self) -> bool:
@@ -440,6 +444,8 @@ class ExecutionEngine(ExecutedState):
         else:
             state_root, outbox_root = run.vms[namespace].state_root, self.outboxes.get_root(namespace)
         height = self._coordinator.get_resolved_height(namespace)
+        if isinstance(run.vms.get(namespace), ClientVM):  # The attester fills in the hash of the client's block (A38).
+            return ExecutionEntry(namespace, height, state_root, ZERO_DIGEST, outbox_root)
         return ExecutionEntry(namespace, height, state_root, run.leaves.compute_receipt_root(namespace), outbox_root)
 
     def _get_run(self) -> BlockRun:

@@ -1,6 +1,8 @@
-"""Run an external rollup on an *execution client*, an Ethereum node in another process (specs/execution-api.md).
+"""Run an external rollup on an *execution client*, an Ethereum node in another process (specs/execution-clients.md).
 
-`execution_client` calls it through the execution API, which `adapter` implements for anvil. `client_endpoint` serves
-the rollup's Ethereum methods. The executor is also a *gateway*: it puts users' transactions into wrappers and pays for
-them.
+`geth` has the JSON-RPC methods of that client, and `execution_client` performs the replica's calls with them.
+`payloads` keeps the sealed blocks, from which a client is rebuilt. `client_runner` assembles these parts, and starts
+geth if the operator runs none.
+
+The executor is also a *gateway*: it puts users' transactions into wrappers and pays for them.
 """

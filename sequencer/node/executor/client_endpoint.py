@@ -12,10 +12,9 @@ from sequencer import __version__
 from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import RawBundle, read_address, read_data
-from sequencer.api.execution import READ_METHODS
 from sequencer.api.methods import Method
 from sequencer.api.results import BundleStatus
-from sequencer.node.executor.client_reader import ClientReader
+from sequencer.node.executor.client_reader import READ_METHODS, ClientReader
 from sequencer.node.executor.gateway import Gateway
 from sequencer.node.executor.wrapper_index import WrapperIndex
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend

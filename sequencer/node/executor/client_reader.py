@@ -12,17 +12,22 @@ import trio
 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import read_quantity
-from sequencer.api.execution import BLOCK_GAS_LIMIT
-from sequencer.node.executor.adapter.server import convert_error
-from sequencer.node.executor.execution_client import ExecutionClient
+from sequencer.node.executor.geth import Geth, convert_error
 from sequencer.node.http.cpu_budget import without_cpu_waits
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.replica.replica import Replica
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.vm.client import read_head_number
 
+READ_METHODS = frozenset(
+    "eth_" + name
+    for name in (
+        *("chainId", "call", "estimateGas", "getBalance", "getCode", "getStorageAt", "getTransactionCount", "getProof"),
+        *("getBlockByNumber", "getBlockByHash", "getBlockReceipts", "getTransactionByHash", "getTransactionReceipt"),
+        *("getLogs", "feeHistory"),
+    )
+)
 CATCH_UP_SECONDS = 5.0
 """How long a read waits for the client to reach the last committed block."""
 POLL_SECONDS = 0.02
@@ -42,7 +47,7 @@ _LATEST = (None, "latest", "safe", "finalized", "pending")
 class ClientReader:
     """Serves the methods in `READ_METHODS`."""
 
-    def __init__(self, rollup: Rollup, replica: Replica, client: ExecutionClient) -> None:
+    def __init__(self, rollup: Rollup, replica: Replica, client: Geth) -> None:
         self._rollup = rollup
         self._replica = replica
         self._client = client
@@ -57,7 +62,7 @@ class ClientReader:
         head: int | None = None
         with trio.move_on_after(CATCH_UP_SECONDS):
             while not engine.is_frozen(self._rollup.id):
-                head = read_head_number(engine.get_state(self._rollup.id)) if head is None else head
+                head = session.sealed_number if head is None else head
                 if (final := session.final_number) is not None and final >= head:
                     return final
                 await trio.sleep(POLL_SECONDS)
@@ -66,7 +71,7 @@ class ClientReader:
 
     async def read(self, method: str, params: list[Any]) -> Any:
         """Return the client's result, or raise `RpcError`, `DecodeError` or `UnavailableError`."""
-        final, session = await self.get_final_number(), self._client.session
+        final = await self.get_final_number()
         try:
             with without_cpu_waits():
                 async with self._slots:
@@ -75,24 +80,22 @@ class ClientReader:
             raise UnavailableError("the execution client does not respond; retry later") from None
         except ResponseError as error:
             raise convert_error(error) from None
-        if session != self._client.session:
-            raise UnavailableError("the execution client was restarted; retry later")
         return result
 
     async def _read(self, method: str, params: list[Any], final: int) -> Any:
         if method == "eth_getLogs":
             return await self._get_logs(params, final)
         if method in ("eth_call", "eth_estimateGas"):
-            params = _limit_call(params)
+            params = _limit_call(params, self._client.gas_limit)
         if (position := _BLOCK_PARAMETERS.get(method)) is None:
-            found = await self._client.adapter.call(method, params)
+            found = await self._client.call(method, params)
             number = found and found.get("number" if method == "eth_getBlockByHash" else "blockNumber")
             return found if number and int(number, 16) <= final else None
         if len(params) < position:
             raise DecodeError("$", f"must have at least {position} parameters")
         number = await self._resolve(params[position] if position < len(params) else None, final, f"$[{position}]")
         if number <= final:
-            return await self._client.adapter.call(method, [*params[:position], hex(number), *params[position + 1 :]])
+            return await self._client.call(method, [*params[:position], hex(number), *params[position + 1 :]])
         if position == 0:
             return None
         raise RpcError(ErrorCode.SERVER_ERROR, "header not found")
@@ -106,7 +109,7 @@ class ClientReader:
         if block == "earliest":
             return 0
         if isinstance(block, str) and len(block) == 66:
-            found = await self._client.adapter.call("eth_getBlockByHash", [block, False])
+            found = await self._client.call("eth_getBlockByHash", [block, False])
             return final + 1 if found is None else int(found["number"], 16)
         return read_quantity(block, path)
 
@@ -119,10 +122,10 @@ class ClientReader:
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"the range exceeds {MAX_LOG_BLOCKS} blocks; split the query")
         pinned = {name: query[name] for name in ("address", "topics") if name in query}
         pinned |= {"fromBlock": hex(first), "toBlock": hex(last)}
-        return await self._client.adapter.call("eth_getLogs", [pinned]) if first <= last else []
+        return await self._client.call("eth_getLogs", [pinned]) if first <= last else []
 
 
-def _limit_call(params: list[Any]) -> list[Any]:
+def _limit_call(params: list[Any], gas_limit: int) -> list[Any]:
     """Cap a call's gas, which anvil does not do, and refuse block overrides.
 
     An override could raise the default gas limit, or choose a number at which BLOCKHASH reaches tentative blocks.
@@ -132,7 +135,7 @@ def _limit_call(params: list[Any]) -> list[Any]:
     if any(each is not None for each in params[3:]):
         raise DecodeError("$[3]", "block overrides are not supported on external rollups; omit them")
     limits = {
-        name: hex(min(read_quantity(call[name], f"$[0].{name}"), BLOCK_GAS_LIMIT))
+        name: hex(min(read_quantity(call[name], f"$[0].{name}"), gas_limit))
         for name in ("gas", "gasLimit")
         if call.get(name) is not None
     }

@@ -1,115 +1,256 @@
-"""Perform the replica's calls to its execution client through the execution API (A37)."""
+"""Perform the replica's calls on an unmodified geth (A37)."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Any, TypeAlias
 
 import trio
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.api import execution as api
-from sequencer.api.encoding import from_json
-from sequencer.protocol.errors import DecodeError, SequencerError
-from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
+from sequencer.api.encoding import read_hex, to_hex
+from sequencer.node.executor.geth import (
+    GETH_VERSION,
+    INSTALL_COMMAND,
+    ZERO_ADDRESS,
+    ZERO_HASH,
+    Geth,
+    format_call,
+    read_result,
+)
+from sequencer.node.executor.payloads import Payload, PayloadStore
+from sequencer.protocol.errors import LocalError, SequencerError, StoreError
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
-    BlockResult,
-    BuiltBlock,
-    ExecuteBlock,
+    RECENT_HASHES,
+    ClientAccount,
+    ClientAccounts,
+    ClientHead,
     ExecutionCall,
     ExecutionCallError,
     ExecutionCallResult,
-    FinalBlock,
-    FinalizeBlock,
-    InvalidTransaction,
-    OpenExecutionClient,
+    FetchBlocks,
+    OpenClient,
+    ReadAccounts,
+    SealBlock,
+    SimulateBlock,
+    SimulatedBlock,
 )
-from sequencer.sdk.transport import RpcCaller
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import ResponseError, UnreachableError
 
-CALL_TIMEOUT_SECONDS = 30
 PROBE_SECONDS = 1.0
 """An idle client is checked this often, so that it is rebuilt before the next bundle needs it."""
 MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 0.05, 2.0
 MAX_MESSAGE_CHARACTERS = 512
+ACCOUNTS_PER_BATCH = 300
+"""Each takes three of the 1,000 calls that geth allows in a batch."""
+_ACCOUNT_METHODS = "eth_getTransactionCount", "eth_getBalance", "eth_getCode"
+_PROBE_ADDRESS = to_hex((0xB0DF).to_bytes(20))
+_PROBE_CODE, _PROBE_GAS = "0x5a5f5260205ff3", 21_002
+"""Code that returns the gas that it has left, and the gas that a transaction has spent by then."""
+_INITIALIZE = "empty its data directory and run `geth init` on the output of `sequencer rollup genesis`"
+
+Downloader: TypeAlias = Callable[[int, Digest], Awaitable[None]]
+"""Adds the blocks up to the one with this number and hash to the store, or raises `SequencerError`."""
 
 
 class ExecutionClient:
-    """Makes one call at a time, and turns every failure into a `ExecutionCallError`."""
+    """Makes one call at a time, and turns every failure of geth into an `ExecutionCallError`."""
 
-    def __init__(self, adapter: RpcCaller, genesis: dict[str, Any], log: FilteringBoundLogger) -> None:
-        self.adapter = adapter
-        self.session = 0
-        """Increases before each `exec_open`. A read that spans a change may have seen a client without its state."""
-        self._genesis = genesis
-        self._log = log
-        self._sender, self._calls = trio.open_memory_channel[ExecutionCall](
-            math.inf
-        )  # The replica sends one at a time.
+    def __init__(
+        self,
+        geth: Geth,
+        chain_id: int,
+        store: PayloadStore,
+        start: Callable[[], Awaitable[None]],
+        download: Downloader,
+        log: FilteringBoundLogger,
+    ) -> None:
+        """`start` connects `geth` to a running process unless that is done."""
+        self._geth, self._chain_id, self._store, self._log = geth, chain_id, store, log
+        self._start, self._download = start, download
+        # The replica sends one call at a time.
+        self._sender, self._calls = trio.open_memory_channel[ExecutionCall](math.inf)
 
     def submit(self, call: ExecutionCall) -> None:
         """Queue a call. Its result reaches the callback of `run`."""
         self._sender.send_nowait(call)
 
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
-        """Run until cancelled."""
+        """Run until cancelled. Raise `StoreError` if a block cannot be stored."""
         delay, reported = 0.0, ""
         while True:
             call: ExecutionCall | None = None
             with trio.move_on_after(PROBE_SECONDS):
                 call = await self._calls.receive()
-            if isinstance(call, OpenExecutionClient):
+            if isinstance(call, OpenClient):
                 await trio.sleep(delay)
-            result = await self._perform(call)
+            result = await self.perform(call)
             if isinstance(result, ExecutionCallError):
                 delay = min(max(2 * delay, MIN_RETRY_SECONDS), MAX_RETRY_SECONDS)
                 if result.message != reported:
                     self._log.warning("execution_client_failed", reason=result.message)
                 reported = result.message
-            elif isinstance(call, OpenExecutionClient) and isinstance(result, FinalBlock):
-                self._log.info("execution_client_opened", final_block=result.number)
-            else:
+            elif not isinstance(call, OpenClient | ReadAccounts):  # These succeed between the attempts at a block.
                 delay, reported = 0.0, ""
             if result is not None:
                 respond(ExecutionClientResponded(call, result))
 
-    async def _perform(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
-        with trio.move_on_after(CALL_TIMEOUT_SECONDS):
-            try:
-                return await self._call(call)
-            except SequencerError as error:
-                return ExecutionCallError(str(error)[:MAX_MESSAGE_CHARACTERS])
-        return ExecutionCallError(f"no response within {CALL_TIMEOUT_SECONDS} s")
+    async def perform(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
+        """Return the result of a call. Without one, check that geth still has its head."""
+        try:
+            match call:
+                case OpenClient():
+                    await self._start()
+                    await self._check_identity()
+                    head = await self._restore()
+                    await self._check_flags(head.hash)
+                    return head
+                case FetchBlocks(number, block_hash):
+                    await self._download(number, block_hash)
+                    return await self._restore()
+                case ReadAccounts(parent, addresses):
+                    return await self._read_accounts(parent, addresses)
+                case SimulateBlock(parent, timestamp, transactions):
+                    return await self._simulate(parent, timestamp, transactions)
+                case SealBlock():
+                    return await self._seal(call)
+            if int(await self._geth.rpc.call("eth_blockNumber", []), 16) != self._store.last_number:
+                raise UnreachableError("geth has lost blocks")
+            return None
+        except StoreError:
+            raise
+        except (SequencerError, OSError) as error:
+            return ExecutionCallError(str(error)[:MAX_MESSAGE_CHARACTERS])
+        except (LookupError, TypeError, ValueError, AttributeError, OverflowError) as error:
+            return ExecutionCallError(f"geth sent an unexpected response: {error!r}"[:MAX_MESSAGE_CHARACTERS])
 
-    async def _call(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
-        match call:
-            case OpenExecutionClient():
-                self.session += 1
-                block = from_json(await self.adapter.call(api.OPEN, [api.OpenParams(self._genesis)]), api.BlockId)
-                return FinalBlock(block.number, block.hash)
-            case FinalizeBlock(number, block_hash):
-                block = api.BlockId(number, block_hash)
-                if from_json(await self.adapter.call(api.FINALIZE, [block]), api.BlockId) != block:
-                    raise DecodeError(api.FINALIZE, "must return the finalized block")
-                return FinalBlock(number, block_hash)
-            case ExecuteBlock():
-                return await self._execute(call)
-        await self.adapter.call("eth_chainId", [])
-        return None
+    async def _check_identity(self) -> None:
+        geth, identity = self._geth, {"code": "SS", "name": "sequencer", "version": "", "commit": "0x00000000"}
+        try:
+            (client,) = await geth.engine.call("engine_getClientVersionV1", [identity])
+        except UnreachableError as error:
+            if error.check != "http.401":
+                raise
+            remedy = "set executor.jwt_secret_file to the file of its --authrpc.jwtsecret, and compare the clocks"
+            raise LocalError(f"geth refuses the JWT secret; {remedy}") from None
+        except ResponseError:
+            raise LocalError("executor.engine_url has no Engine API; set it to geth's --authrpc.port") from None
+        if (client["code"], client["version"].partition("-")[0]) != ("GE", GETH_VERSION):
+            found = f"{client['name']} {client['version']}"
+            raise LocalError(f"the client is {found}, not geth {GETH_VERSION}; install that with `{INSTALL_COMMAND}`")
+        (expected,) = await trio.to_thread.run_sync(self._store.list_hashes, 0, 0)
+        for endpoint in (geth.engine, geth.rpc):
+            calls = [("eth_getBlockByNumber", ["0x0", False]), ("eth_config", list[Any]())]
+            block, forks = await endpoint.call_batch(calls)
+            is_cancun = not forks["next"] and not forks["current"]["activationTime"]
+            if block["hash"] != to_hex(expected) or int(forks["current"]["chainId"], 16) != self._chain_id:
+                raise LocalError(f"geth has another genesis than the rollup; {_INITIALIZE}")
+            if not is_cancun:
+                raise LocalError(f"geth's genesis schedules a fork after Cancun; {_INITIALIZE}")
 
-    async def _execute(self, call: ExecuteBlock) -> BlockResult:
-        parent = call.parent_hash if call.number > 1 else None
-        params = api.ExecuteParams(call.number, call.timestamp, call.transactions, parent)
-        response = await self.adapter.call(api.EXECUTE, [params])
-        result: api.Built | api.Invalid = from_json(response, api.Built | api.Invalid)  # type: ignore[arg-type]
-        if isinstance(result, api.Invalid):
-            if result.index >= len(call.transactions):
-                raise DecodeError("$.index", f"must be below {len(call.transactions)}")
-            return InvalidTransaction(result.index, result.message[:MAX_MESSAGE_CHARACTERS])
-        if len(result.results) != len(call.transactions):
-            raise DecodeError("$.results", f"must have {len(call.transactions)} elements")
-        for index, each in enumerate(result.results):
-            if not each.success:
-                return BuiltBlock(result.hash, result.state_root, index, each.revert_data[:MAX_REVERT_DATA_BYTES])
-        return BuiltBlock(result.hash, result.state_root)
+    async def _check_flags(self, head: Digest) -> None:
+        """Try what the largest block needs, so that a wrong flag shows before this executor signs anything."""
+        rpc = self._geth.rpc
+        timestamp = int((await rpc.call("eth_getHeaderByHash", [head]))["timestamp"], 16) + 1
+        await self._build(SealBlock(head, timestamp, b"", (), False))
+        await self._simulate(head, timestamp, ())
+        try:
+            with suppress(ResponseError):  # A byte of calldata costs at least 4 gas, and takes two digits.
+                await rpc.call("eth_chainId", [" " * (self._geth.gas_limit * 6 // 10)])
+        except UnreachableError:
+            raise LocalError("geth refuses large requests; restart it with --rpc.http-body-limit 128") from None
+
+    async def _restore(self) -> ClientHead:
+        """Import the stored blocks that geth lacks. After a crash, only its latest block tells which those are."""
+        latest, last = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"]), self._store.last_number
+        number = int(latest["number"], 16)
+        if await trio.to_thread.run_sync(self._store.list_hashes, number, number) != [read_hex(latest["hash"], "hash")]:
+            raise LocalError(f"geth's block {number} is not one that this executor has stored; {_INITIALIZE}")
+        for missing in range(number + 1, last + 1):
+            await self._import(await trio.to_thread.run_sync(self._store.get, missing))
+        self._log.info("execution_client_opened", block=last, imported=last - number)
+        hashes = await trio.to_thread.run_sync(self._store.list_hashes, last + 1 - RECENT_HASHES, last)
+        return await self._read_head(hashes, needs_receipts=True)
+
+    async def _read_head(self, hashes: Sequence[Digest], needs_receipts: bool) -> ClientHead:
+        header = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"])
+        if header["hash"] != to_hex(hashes[-1]):
+            raise LocalError("geth lacks a block that it has imported; give rpc_url and engine_url of the same geth")
+        found = await self._geth.rpc.call("eth_getBlockReceipts", [hashes[-1]]) if needs_receipts else []
+        receipts = tuple(read_result(read_hex(each["transactionHash"], "hash"), each) for each in found)
+        base_fee, used, limit = (int(header[name], 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit"))
+        return ClientHead(int(header["number"], 16), tuple(hashes), _adjust_base_fee(base_fee, used, limit), receipts)
+
+    async def _read_accounts(self, head: Digest, addresses: Sequence[bytes]) -> ClientAccounts:
+        accounts = {}
+        for start in range(0, len(addresses), ACCOUNTS_PER_BATCH):
+            part = addresses[start : start + ACCOUNTS_PER_BATCH]
+            values = await self._geth.rpc.call_batch([(name, [a, head]) for a in part for name in _ACCOUNT_METHODS])
+            for address, nonce, balance, code in zip(part, values[::3], values[1::3], values[2::3], strict=True):
+                accounts[address] = ClientAccount(int(nonce, 16), int(balance, 16), bool(read_hex(code, "code")))
+        return ClientAccounts(accounts)
+
+    async def _simulate(self, head: Digest, timestamp: int, transactions: Sequence[Transaction]) -> SimulatedBlock:
+        """geth's gas cap silently lowers gas limits, so a further block of each request shows that there is none."""
+        overrides = {"time": hex(timestamp), "feeRecipient": ZERO_ADDRESS, "prevRandao": ZERO_HASH}
+        block = {"blockOverrides": overrides, "calls": [format_call(each, is_exact=True) for each in transactions]}
+        gas = self._geth.gas_limit
+        probe = {
+            "blockOverrides": {"baseFeePerGas": "0x0"},
+            "stateOverrides": {_PROBE_ADDRESS: {"code": _PROBE_CODE}},
+            "calls": [{"to": _PROBE_ADDRESS, "gas": hex(gas)}],
+        }
+        request = {"blockStateCalls": [block, probe], "validation": True}
+        simulated, probed = await self._geth.rpc.call("eth_simulateV1", [request, head])
+        if int(probed["calls"][0]["returnData"], 16) != gas - _PROBE_GAS:
+            raise LocalError("geth caps the gas of simulations; restart it with --rpc.gascap 0")
+        results = zip(transactions, simulated["calls"], strict=True)
+        return SimulatedBlock(tuple(read_result(transaction.hash, result) for transaction, result in results))
+
+    async def _seal(self, call: SealBlock) -> ClientHead:
+        payload = await self._build(call)
+        block_hash = payload.compute_hash()
+        await trio.to_thread.run_sync(self._store.append, payload, block_hash)
+        await self._import(payload)
+        return await self._read_head([block_hash], call.needs_receipts)
+
+    async def _build(self, call: SealBlock) -> Payload:
+        """Return the block without storing it. This is the only use of a method that is not standard."""
+        attributes = {"timestamp": hex(call.timestamp), "suggestedFeeRecipient": ZERO_ADDRESS, "withdrawals": []}
+        attributes |= {"prevRandao": ZERO_HASH, "parentBeaconBlockRoot": ZERO_HASH}
+        parameters = [call.head, attributes, call.transactions, call.extra_data]
+        try:
+            built = (await self._geth.rpc.call("testing_buildBlockV1", parameters))["executionPayload"]
+        except ResponseError as error:
+            if error.code != -32601:
+                raise
+            raise LocalError("geth does not serve testing_; restart it with --http.api eth,testing") from None
+        payload, gas_limit = Payload.from_json(built), self._geth.gas_limit
+        if payload.gas_limit != gas_limit:
+            raise LocalError(f"geth builds blocks with another gas limit; restart it with --miner.gaslimit {gas_limit}")
+        found = payload.parent_hash, payload.timestamp, payload.extra_data, payload.transactions, built["blockHash"]
+        if found != (call.head, call.timestamp, call.extra_data, call.transactions, to_hex(payload.compute_hash())):
+            raise UnreachableError("geth has built another block than it was asked to")
+        return payload
+
+    async def _import(self, payload: Payload) -> None:
+        block = payload.to_json()
+        status = await self._geth.engine.call("engine_newPayloadV3", [block, [], ZERO_HASH])
+        if status["status"] == "VALID":
+            heads = dict.fromkeys(("headBlockHash", "safeBlockHash", "finalizedBlockHash"), block["blockHash"])
+            status = (await self._geth.engine.call("engine_forkchoiceUpdatedV3", [heads, None]))["payloadStatus"]
+        if status["status"] != "VALID":
+            problem = f"{status['status']} {status.get('validationError') or ''}".strip()
+            raise UnreachableError(f"geth did not import block {payload.number}: {problem}")
+
+
+def _adjust_base_fee(base_fee: int, gas_used: int, gas_limit: int) -> int:
+    """Return the base fee of a block's child (EIP-1559)."""
+    target = gas_limit // 2
+    change = base_fee * abs(gas_used - target) // target // 8
+    return base_fee + max(1, change) if gas_used > target else base_fee - change

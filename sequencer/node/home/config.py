@@ -153,16 +153,21 @@ class ExecutionConfig:
     """The external rollup that this node executes and attests to."""
     behaviour: str = ""
     """On a devnet, "false-attestations" makes the executor Byzantine."""
-    adapter_url: str = ""
-    """For a rollup of the VM "anvil", the URL of an adapter that serves the execution API. Nobody else may be able to
-    reach it. If this is empty, the node runs anvil from PATH itself.
+    rpc_url: str = ""
+    """For a rollup of the VM "client", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
+    empty, the node runs geth from PATH itself.
     """
+    engine_url: str = ""
+    """The URL of the same geth's Engine API."""
+    jwt_secret_file: str = ""
+    """The file that geth's --authrpc.jwtsecret names. A relative path starts at the home."""
 
     def __post_init__(self) -> None:
         if self.behaviour not in ("", *BEHAVIOURS):
             raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
-        if self.adapter_url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", self.adapter_url):
-            raise ValueError('adapter_url: expected an empty string or a URL such as "http://127.0.0.1:8551"')
+        for name, url in (("rpc_url", self.rpc_url), ("engine_url", self.engine_url)):
+            if url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", url):
+                raise ValueError(f'{name}: expected an empty string or a URL such as "http://127.0.0.1:8551"')
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,7 +39,7 @@ from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_confi
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import initialize_store
-from sequencer.protocol.chain.genesis import CLIENT_VM, Genesis
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES, compute_state_hash
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
@@ -316,8 +316,6 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     external = [rollup.name for rollup in genesis.rollups if rollup.executors]
     if role == "executor" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
-    if config.executor.adapter_url and not genesis.get_rollup_by_name(config.executor.rollup).has_execution_client:
-        raise ConfigError("executor.adapter_url", f"only a rollup of the VM {CLIENT_VM} has an adapter; remove it")
     faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}
     for setting, value in {"executor.behaviour": config.executor.behaviour, **faults}.items():
         if value and not is_devnet:

@@ -1,80 +1,121 @@
 """The calls that an executor makes to its execution client, and their results (A37).
 
-The replica emits a call as an effect and receives its result as an event. `sequencer.api.execution` has the JSON form.
+The replica emits a call as an effect and receives its result as an event. The client stores only sealed blocks, and
+every call but `OpenClient` and `FetchBlocks` refers to the last of them, its *head*.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from sequencer.protocol.codec import U64, WireStruct
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.primitives import Digest
 
-MAX_TENTATIVE_BLOCKS = 64
-"""A client never has to hold more blocks than this above its last final one."""
+RECENT_HASHES = 256
+"""The number of blocks whose hashes an executor can compare with certified ones."""
 
 
 @dataclass(frozen=True, slots=True)
-class OpenExecutionClient:
-    """Start a session, which discards all tentative blocks. The result is a `FinalBlock`."""
+class OpenClient:
+    """Check the client's settings and restore the blocks that it has lost. The result is a `ClientHead`."""
 
 
-class ExecuteBlock(WireStruct, frozen=True):
-    """Discard the blocks above the parent and build one on it. The result is a `BuiltBlock` or `InvalidTransaction`."""
+@dataclass(frozen=True, slots=True)
+class FetchBlocks:
+    """Obtain the blocks up to a certified one from other executors. The result is a `ClientHead`."""
 
-    number: U64
-    parent_hash: Digest
-    """Zero for block 1, because only the client knows the hash of its genesis block."""
-    timestamp: U64
-    """In seconds. It may equal the parent's."""
+    number: int
+    hash: Digest
+
+
+@dataclass(frozen=True, slots=True)
+class ReadAccounts:
+    """Read accounts at the head. The result is `ClientAccounts`."""
+
+    head: Digest
+    addresses: tuple[bytes, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SimulateBlock:
+    """Run valid transactions as the next block, and store nothing. The result is a `SimulatedBlock`."""
+
+    head: Digest
+    timestamp: int
+    transactions: tuple[Transaction, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SealBlock:
+    """Build the next block from valid transactions and make it final. The result is a `ClientHead`."""
+
+    head: Digest
+    timestamp: int
+    extra_data: bytes
     transactions: tuple[bytes, ...]
+    needs_receipts: bool
+
+
+class ClientReceipt(NamedTuple):
+    """The result of one transaction."""
+
+    hash: Digest
+    is_success: bool
+    logs: tuple[Log, ...]
+    """Those of the mailbox."""
+    revert_data: bytes | None = None
+    """The start of the output, if a simulated transaction reverted."""
+    error: str = ""
+    """Why a simulated transaction failed. It only serves explanations."""
+
+
+class ClientAccount(NamedTuple):
+    """What decides whether an account's transactions are valid."""
+
+    nonce: int
+    balance: int
+    has_code: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class FinalizeBlock:
-    """Make a tentative block and its ancestors permanent. The result is a `FinalBlock`."""
+class ClientHead:
+    """The client's last block."""
 
     number: int
-    hash: Digest
+    hashes: tuple[Digest, ...]
+    """Those of up to `RECENT_HASHES` consecutive blocks, of which this is the last."""
+    next_base_fee: int
+    receipts: tuple[ClientReceipt, ...]
+    """They may be omitted if `SealBlock` does not need them."""
+
+    @property
+    def hash(self) -> Digest:
+        return self.hashes[-1]
 
 
 @dataclass(frozen=True, slots=True)
-class FinalBlock:
-    """The client's last final block."""
+class ClientAccounts:
+    """The requested accounts by address."""
 
-    number: int
-    hash: Digest
-
-
-@dataclass(frozen=True, slots=True)
-class BuiltBlock:
-    """A tentative block that contains exactly the requested transactions."""
-
-    hash: Digest
-    state_root: Digest
-    first_revert: int | None = None
-    """The index of the first transaction whose receipt has status 0."""
-    revert_data: bytes = b""
-    """That transaction's output. It only serves explanations."""
+    accounts: Mapping[bytes, ClientAccount]
 
 
 @dataclass(frozen=True, slots=True)
-class InvalidTransaction:
-    """No block was built, because a transaction cannot be included, for example with a wrong nonce."""
+class SimulatedBlock:
+    """One receipt per transaction."""
 
-    index: int
-    message: str
-    """It only serves explanations."""
+    receipts: tuple[ClientReceipt, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionCallError:
-    """The call failed or timed out. This says nothing about the transactions, and it ends the session."""
+    """The call failed or timed out. This says nothing about the transactions, and the client must be opened again."""
 
     message: str
 
 
-ExecutionCall: TypeAlias = OpenExecutionClient | ExecuteBlock | FinalizeBlock
-BlockResult: TypeAlias = BuiltBlock | InvalidTransaction
-ExecutionCallResult: TypeAlias = FinalBlock | BlockResult | ExecutionCallError
+ExecutionCall: TypeAlias = OpenClient | FetchBlocks | ReadAccounts | SimulateBlock | SealBlock
+ExecutionCallResult: TypeAlias = ClientHead | ClientAccounts | SimulatedBlock | ExecutionCallError

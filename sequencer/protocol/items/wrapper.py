@@ -43,6 +43,8 @@ MAX_VALID_UNTIL = U64_MAX // 1_000 - 1
 COURIER_KEY = keccak(b"sequencer courier")
 """A private key that is public, so that all executors sign identical deliveries to an execution client (A38)."""
 COURIER = get_address(COURIER_KEY)
+PERMIT_GAS = 50_000
+"""The gas limit of the courier's transaction that lets a leg on an execution client send its messages (A38)."""
 
 
 class EthereumLeg(NamedTuple):
@@ -112,7 +114,8 @@ def make_legs(
             legs.append(part)
             continue
         chain_id, sent = part.chain_id or 0, messages.get(index, ())
-        operation = Operation(TRANSACT, (part.gas + delivery_gas.pop(chain_id, 0),))
+        permit_gas = PERMIT_GAS if sent and chain_id in rules.client_rollups else 0
+        operation = Operation(TRANSACT, (part.gas + permit_gas + delivery_gas.pop(chain_id, 0),))
         for message in sent:
             if message.chain_id in rules.client_rollups:
                 delivery_gas[message.chain_id] = delivery_gas.get(message.chain_id, 0) + compute_delivery_gas(message)

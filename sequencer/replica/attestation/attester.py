@@ -14,8 +14,11 @@ A verdict's assumption is a hash of the earlier outcomes and inputs that it reli
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+
+from msgspec import structs
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
@@ -103,7 +106,9 @@ class Attester:
         self._speculation = Speculation(engine, identity.rollup)
         has_client = identity.rollup in genesis.item_rules.client_rollups.values()
         self.client = ExecutionSession(engine, identity.rollup) if has_client else None
-        """Set if an execution client runs the rollup. An executor never uses state sync, so `rebind` ignores it."""
+        """Set if an execution client runs the rollup."""
+        self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_ROOTS_AGE_HEIGHTS)
+        """Roots that lack the hash of the client's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots and heartbeat that are waiting to be signed."""
@@ -134,13 +139,14 @@ class Attester:
         rollup, engine = self._identity.rollup, self._engine
         verdicts = [each for each in engine.disputes if isinstance(each.certificate.attestation, VerdictAttestation)]
         disputes = verdicts or engine.disputes
+        contradiction = None if self.client is None else self.client.contradiction
         return ExecutorStatus(
             rollup,
             self._identity.index,
             engine.get_resolved_height(rollup),
             engine.is_suspended(rollup),
             not self._can_attest(),
-            disputes[-1].describe(self._genesis) if disputes else None,
+            disputes[-1].describe(self._genesis) if disputes else contradiction,
             None if self.client is None else self.client.error,
         )
 
@@ -153,6 +159,8 @@ class Attester:
         """Switch to the engine that was rebuilt after state sync (R2)."""
         self._engine = engine
         self._speculation = Speculation(engine, self._identity.rollup)
+        if self.client is not None:
+            self.client.rebind(engine)
         self._state_changed = True
 
     def on_connected(self) -> None:
@@ -175,7 +183,10 @@ class Attester:
         for decision in executed.decisions:
             self._signed.pop(decision.item_id, None)
         if self.client is not None:
+            sealed = self.client.sealed_number
             self.client.on_executed()
+            if self.client.sealed_number > sealed:
+                self._activity_height = executed.header.height
         self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
         rollup, height = self._identity.rollup, executed.header.height
         roots = self._engine.get_local_entry(rollup)
@@ -189,6 +200,10 @@ class Attester:
             self._due[AttestationKind.ROOT] = RootAttestation(
                 rollup, height, roots.resolved_height, roots.state_root, roots.receipt_root, roots.outbox_root
             )
+            if self.client is not None:
+                due = self._due.pop(AttestationKind.ROOT)
+                assert isinstance(due, RootAttestation)
+                self._awaited_roots.append((self.client.sealed_number, due))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
 
@@ -204,7 +219,9 @@ class Attester:
         self._passes += 1
         self._visits += len(self._engine.pending)
         votes: list[ExecutorVote] = []
-        if self.client is None or self.client.has_confirmed_head:
+        if self.client is not None:
+            self._complete_roots(self.client)
+        if self.client is None or self.client.is_ready:
             votes.extend(map(self._sign, self._due.values()))
             self._due.clear()
         self._votes_published += len(votes)
@@ -213,11 +230,18 @@ class Attester:
             if vote is not None:
                 votes.append(vote)
         if self.client is not None:
-            self.client.on_predicted(self._speculation.scratch_vm)
+            self.client.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
         if self._state_changed:
             votes.extend(self._republish())
         self._state_changed = False
         return votes
+
+    def _complete_roots(self, client: ExecutionSession) -> None:
+        """Schedule the latest roots whose block the client has built (A38)."""
+        while self._awaited_roots and self._awaited_roots[0][0] <= (client.final_number or 0):
+            number, roots = self._awaited_roots.popleft()
+            if (block_hash := client.get_block_hash(number)) is not None:
+                self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
     def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
         """Sign a verdict unless it equals the latest vote on its bundle or a rate limit applies."""

@@ -1,52 +1,88 @@
-"""Keep an executor's execution client in step with the log, and obtain the results that its votes need (A37, A38).
+"""Keep an executor's execution client in step with the log, and obtain the verdicts that it signs (A37, A38).
 
-The session has one call in flight. Its first task is to have the client execute and finalize every committed block,
-which checks each certificate against the client and also rebuilds a client that has lost its state. After that, it
-executes the undecided bundles on the branch that speculation predicts.
+The session has one call in flight. Its first task is to have the client build every sealed block, which also checks
+the certificates of that block's bundles. After that, it simulates the open block on the branch that speculation
+predicts.
 """
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.audit import Dispute
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import (
-    MAX_TENTATIVE_BLOCKS,
-    BlockResult,
-    BuiltBlock,
-    ExecuteBlock,
+    RECENT_HASHES,
+    ClientAccount,
+    ClientAccounts,
+    ClientHead,
     ExecutionCall,
     ExecutionCallError,
-    FinalBlock,
-    FinalizeBlock,
-    OpenExecutionClient,
+    FetchBlocks,
+    OpenClient,
+    ReadAccounts,
+    SealBlock,
+    SimulateBlock,
+    SimulatedBlock,
 )
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import Wrapper, read_wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE
-from sequencer.vm.client import ClientBlock, ClientVM, read_block, read_block_hash, read_head_number
-from sequencer.vm.interface import VM
+from sequencer.vm.client.blocks import Block, Cursor, Item, list_items, read_block, read_bundle, read_cursor
+from sequencer.vm.client.contents import BlockContents, find_false_yes, judge, list_senders
+from sequencer.vm.client.vm import ClientVM, VerdictCache, extend_history, read_history
+from sequencer.vm.interface import VM, LegFailure
+
+MAX_HELD_BLOCKS = 32
+"""The sealed blocks that are held for a slow client after other executors have certified them."""
+
+
+class _Question(NamedTuple):
+    """A bundle whose verdict a simulation is to give."""
+
+    id: Digest
+    history: bytes
+    wrapper: Wrapper
+    refusal: LegFailure | None
+    """Set if it was not admitted to the simulated block."""
 
 
 class ExecutionSession:
-    """Chooses the calls to the execution client of one rollup, and tracks the client's chain."""
+    """Chooses the calls to the execution client of one rollup, and tracks the client's head."""
 
     def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
-        self._engine = engine
         self._rollup = rollup
-        vm = engine.create_vms().get(rollup)
-        self._results = vm.results if isinstance(vm, ClientVM) else {}
-        self._final: FinalBlock | None = None
-        """The client's last final block, or None while no session is open."""
-        self._tentative: list[BuiltBlock] = []
-        """The client's blocks above it."""
+        self._head: ClientHead | None = None
+        """None until the client is open."""
+        self._is_audited = False
+        """Whether the head's receipts were compared with the verdicts."""
+        self._hashes: dict[int, Digest] = {}
+        """Those of the client's recent blocks by number."""
+        self._accounts: dict[bytes, ClientAccount] = {}
+        """Those that were read at the head."""
+        self._wrappers: dict[Digest, Wrapper] = {}
+        """The decoded items of the head and of the block above it."""
+        self._held: dict[int, StateTree] = {}
+        """For each recent block that the client lacks, a state that contains it."""
         self._call: ExecutionCall | None = None
-        self._called_bundle: Digest | None = None
-        """The undecided bundle whose result the call in flight asks for."""
-        self._missing: tuple[Digest, list[ExecuteBlock]] | None = None
+        self._questions: list[_Question] = []
+        self._statuses: Mapping[Digest, Status] = {}
         self.error: str | None = None
         """The latest error, until the client has caught up again."""
+        self.contradiction: str | None = None
+        """Why the session has frozen the rollup."""
+        self.rebind(engine)
+
+    def rebind(self, engine: ExecutionEngine) -> None:
+        """Switch to the engine that was rebuilt after state sync (R2)."""
+        self._engine = engine
+        vm = engine.create_vms().get(self._rollup)
+        self._verdicts: VerdictCache = vm.verdicts if isinstance(vm, ClientVM) else {}
+        self._cursor = Cursor()
+        self.on_executed()
 
     @property
     def _state(self) -> StateTree:
@@ -54,115 +90,171 @@ class ExecutionSession:
 
     @property
     def cached_results(self) -> int:
-        """The number of cached results. Each undecided bundle has at most `MAX_VOTES_PER_BUNDLE`."""
-        return sum(map(len, self._results.values()))
+        """The number of cached verdicts. Each undecided bundle has at most `MAX_VOTES_PER_BUNDLE`."""
+        return sum(map(len, self._verdicts.values()))
+
+    @property
+    def sealed_number(self) -> int:
+        """The last block that the log has sealed."""
+        return self._cursor.sealed
 
     @property
     def final_number(self) -> int | None:
-        """The client's last final block, or None unless it is known to be a committed one."""
-        final = self._final
-        if final is None or self._engine.is_frozen(self._rollup) or final.number > read_head_number(self._state):
-            return None
-        return final.number if final.hash == read_block_hash(self._state, final.number) else None
+        """The client's last block, or None while the client is unavailable or the rollup is frozen."""
+        return None if self._head is None or self._engine.is_frozen(self._rollup) else self._head.number
 
     @property
-    def has_confirmed_head(self) -> bool:
-        """Whether the client has built the last committed block with its certified hash."""
-        if self.final_number is None:
-            return False
-        head = read_head_number(self._state)
-        return self._get_hash(head) == read_block_hash(self._state, head)
+    def is_ready(self) -> bool:
+        """Whether the client works and lacks at most the block that was sealed last."""
+        return self._head is not None and self._head.number + 1 >= self._cursor.sealed
 
-    def _get_hash(self, number: int) -> Digest | None:
-        """Return the hash of the client's block, unless that is below its last final block or does not exist."""
-        assert self._final is not None
-        chain = [self._final.hash, *(block.hash for block in self._tentative)]
-        return chain[number - self._final.number] if 0 <= number - self._final.number < len(chain) else None
+    def get_block_hash(self, number: int) -> Digest | None:
+        """Return the hash of a recent block that the client has built and that has passed the audit."""
+        return self._hashes.get(number) if self._is_audited else None
 
     def on_executed(self) -> None:
-        """Discard the results for decided bundles, and the prediction that preceded the block."""
-        self._missing = None
-        for bundle_id in [each for each in self._results if self._engine.get_pending(each) is None]:
-            del self._results[bundle_id]
+        """Note the blocks that the log has sealed, and discard the verdicts on decided bundles."""
+        self._missing: Digest | None = None
+        if self._engine.is_frozen(self._rollup):
+            return
+        sealed, self._cursor = self._cursor.sealed, read_cursor(self._state)
+        first = max(sealed, self._cursor.certified, self._cursor.sealed - MAX_HELD_BLOCKS) + 1
+        self._held |= dict.fromkeys(range(first, self._cursor.sealed + 1), self._state)
+        while len(self._held) > MAX_HELD_BLOCKS:
+            del self._held[min(self._held)]
+        for bundle_id in [each for each in self._verdicts if self._engine.get_pending(each) is None]:
+            del self._verdicts[bundle_id]
+        self._audit()
 
-    def on_predicted(self, vm: VM | None) -> None:
-        """Note the result that a speculation pass over this scratch VM lacked."""
-        self._missing = vm.missing if isinstance(vm, ClientVM) else None
+    def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
+        """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
+        self._missing, self._statuses = vm.missing if isinstance(vm, ClientVM) else None, statuses
 
     def on_response(self, response: ExecutionClientResponded) -> None:
         """Process the result of the call in flight, or an error that arrived while there was none."""
-        if response.call != self._call:
+        if response.call is not self._call:
             return  # The error crossed a call, which will fail too if the client is still broken.
-        call, result, self._call = response.call, response.result, None
-        if isinstance(result, ExecutionCallError):
-            self._final, self._tentative, self.error = None, [], result.message
-        elif isinstance(result, FinalBlock):
-            finalized = result.number - self._final.number if self._final else 0
-            self._final = result if result.number else FinalBlock(0, ZERO_DIGEST)
-            del self._tentative[:finalized]
-        elif not self._engine.is_frozen(self._rollup):
-            assert isinstance(call, ExecuteBlock)
-            self._on_executed_block(call, result)
+        self._call = None
+        match result := response.result:
+            case ExecutionCallError(message):
+                self._head, self._hashes, self.error = None, {}, message
+            case ClientHead(number, hashes):
+                self._head, self._is_audited, self._accounts = result, False, {}
+                self._hashes.update(enumerate(hashes, number + 1 - len(hashes)))
+                while len(self._hashes) > RECENT_HASHES:
+                    del self._hashes[min(self._hashes)]
+                self._audit()
+            case ClientAccounts(accounts):
+                self._accounts.update(accounts)
+            case SimulatedBlock():
+                self._on_simulated(result)
 
-    def _on_executed_block(self, call: ExecuteBlock, result: BlockResult) -> None:
-        assert self._final is not None
-        del self._tentative[call.number - self._final.number - 1 :]
-        if isinstance(result, BuiltBlock):
-            self._tentative.append(result)
-        if self._called_bundle is not None and self._engine.get_pending(self._called_bundle) is not None:
-            results = self._results.setdefault(self._called_bundle, {})
-            results[call.parent_hash], self._missing = result, None
-            if len(results) > MAX_VOTES_PER_BUNDLE:
-                del results[next(iter(results))]
-        if call.number <= read_head_number(self._state):
-            block = read_block(self._state, call.number)
-            if block.call == call and (offence := _find_offence(block, result)):
-                self._engine.freeze(self._rollup, Dispute(block.certificate_file, offence))
+    def _on_simulated(self, result: SimulatedBlock) -> None:
+        receipts, self._missing = iter(result.receipts), None
+        for bundle_id, history, wrapper, refusal in self._questions:
+            failure = refusal or judge(wrapper, self._rollup, receipts)
+            if self._engine.get_pending(bundle_id) is not None:
+                verdicts = self._verdicts.setdefault(bundle_id, {})
+                verdicts[history] = failure
+                if len(verdicts) > MAX_VOTES_PER_BUNDLE:
+                    del verdicts[next(iter(verdicts))]
+            if failure and not refusal:
+                break  # The later bundles have seen its effects.
+        self._questions = []
+
+    def _audit(self) -> None:
+        """Compare the client's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
+        head, cursor = self._head, self._cursor
+        if head is None or self._engine.is_frozen(self._rollup):
+            return
+        if cursor.certified and self._hashes.get(cursor.certified) not in (None, cursor.certified_hash):
+            self._freeze(cursor.certified_hash, "false roots", f"block {cursor.certified} has another certified hash")
+        if self._is_audited or head.number > cursor.sealed:
+            return
+        state = self._held.get(head.number, self._state)
+        if (block := read_block(state, head.number)) is not None:
+            bundles = [each for each in self._list_wrappers(state, block) if not each[1].is_plain]
+            if (index := find_false_yes([each for _, each in bundles], self._rollup, head.receipts)) is not None:
+                bundle_id = bundles[index][0].id
+                self._freeze(bundle_id, "a false YES", f"bundle 0x{bundle_id.hex()} failed in block {head.number}")
+        self._is_audited, self._wrappers = True, {}
+        self._held = {number: each for number, each in self._held.items() if number > head.number}
+
+    def _freeze(self, subject: Digest, offence: str, problem: str) -> None:
+        self.contradiction = f"the execution client contradicts the log: {problem} (A12)"
+        self._engine.freeze(self._rollup, subject, offence)
 
     def poll(self) -> ExecutionCall | None:
         """Return the next call, if one is due and none is in flight."""
         if self._call is not None or self._engine.is_frozen(self._rollup):
             return None
-        self._called_bundle = None
         self._call = self._choose_call()
         return self._call
 
     def _choose_call(self) -> ExecutionCall | None:
-        final, head = self._final, read_head_number(self._state)
-        if final is None:
-            return OpenExecutionClient()
-        if final.number > head:
-            return None  # This node has lost recent blocks, and will download them again.
-        if self.final_number is None:
-            certificate = read_block(self._state, final.number).certificate_file
-            self._engine.freeze(self._rollup, Dispute(certificate, "false outputs"))
-            return None
-        if final.number < head:
-            return self._catch_up(final.number, head)
+        if (head := self._head) is None:
+            return OpenClient()
+        if head.number < self._cursor.sealed:
+            state = self._held.get(head.number + 1, self._state)
+            if (block := read_block(state, head.number + 1)) is None:
+                return FetchBlocks(self._cursor.certified, self._cursor.certified_hash)
+            return self._seal(head, block, self._list_wrappers(state, block))
         self.error = None
-        return self._speculate()
-
-    def _catch_up(self, final: int, head: int) -> ExecutionCall:
-        """Finalize the tentative blocks that were committed, or else execute the next committed block."""
-        call: ExecutionCall | None = None
-        for number, built in zip(range(final + 1, head + 1), self._tentative, strict=False):
-            if _find_offence(read_block(self._state, number), built):
-                break
-            call = FinalizeBlock(number, built.hash)
-        return call or read_block(self._state, final + 1).call
-
-    def _speculate(self) -> ExecuteBlock | None:
-        """Return the call for the missing result, or for its first ancestor that the client has discarded."""
-        if self._missing is None or len(self._missing[1]) > MAX_TENTATIVE_BLOCKS:
+        # A client is ahead if this node has lost recent blocks, which it will download again.
+        if self._missing is None or head.number > self._cursor.sealed:
             return None
-        bundle_id, calls = self._missing
-        call = next(each for each in reversed(calls) if self._get_hash(each.number - 1) == each.parent_hash)
-        self._called_bundle = bundle_id if call is calls[-1] else None
-        return call
+        missing, block = self._missing, read_block(self._state, head.number + 1)
+        items = [] if block is None else self._list_wrappers(self._state, block)
+        if block is None or all(item.id != missing for item, _ in items):
+            self._missing = None  # It waits for a later block.
+            return None
+        return self._read_accounts(head, items) or self._simulate(head, block, items)
 
+    def _list_wrappers(self, state: StateTree, block: Block) -> list[tuple[Item, Wrapper]]:
+        """Return a block's items that have not aborted."""
+        found = []
+        for number, item in list_items(state, block):
+            if item.status is Status.ABORT:
+                continue
+            if item.id not in self._wrappers:
+                record = self._engine.get_pending(item.id)
+                bundle = record.bundle if record is not None and record.bundle else read_bundle(state, number)
+                self._wrappers[item.id] = read_wrapper(bundle, (self._rollup,))
+            found.append((item, self._wrappers[item.id]))
+        return found
 
-def _find_offence(block: ClientBlock, result: BlockResult) -> str | None:
-    """Return how the certificate of a committed block contradicts the client's result, if it does (A12)."""
-    if not isinstance(result, BuiltBlock) or (result.first_revert is not None and not block.is_plain):
-        return "a false YES"
-    return None if (result.hash, result.state_root) == (block.hash, block.state_root) else "false outputs"
+    def _read_accounts(self, head: ClientHead, items: Iterable[tuple[Item, Wrapper]]) -> ReadAccounts | None:
+        senders = {sender for _, wrapper in items for sender in list_senders(wrapper, self._rollup)}
+        unknown = sorted(senders - self._accounts.keys())
+        return ReadAccounts(head.hash, tuple(unknown)) if unknown else None
+
+    def _seal(self, head: ClientHead, block: Block, items: list[tuple[Item, Wrapper]]) -> ExecutionCall:
+        if call := self._read_accounts(head, items):
+            return call
+        contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
+        for _, wrapper in items:
+            contents.add(wrapper)  # The audit finds a committed bundle that is refused.
+        raws = tuple(each.raw for each in contents.transactions)
+        has_bundles = not all(wrapper.is_plain for _, wrapper in items)
+        return SealBlock(head.hash, block.timestamp, block.extra_data, raws, has_bundles)
+
+    def _simulate(self, head: ClientHead, block: Block, items: list[tuple[Item, Wrapper]]) -> SimulateBlock:
+        """Ask for the missing verdicts, assuming that each of those bundles commits."""
+        contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
+        history, needed, self._questions = read_history(self._state), 0, []
+        for item, wrapper in items:
+            if item.status is Status.COMMIT:
+                contents.add(wrapper)
+                continue
+            verdicts, aborts = self._verdicts.get(item.id, {}), self._statuses.get(item.id) is Status.ABORT
+            if history in verdicts and (aborts or verdicts[history]):
+                continue
+            refusal = contents.add(wrapper)
+            if not wrapper.is_plain and history not in verdicts:
+                self._questions.append(_Question(item.id, history, wrapper, refusal))
+                needed = len(contents.transactions)
+            if refusal is None:
+                if aborts:
+                    break  # It needs a verdict all the same, but the later bundles must not see its effects.
+                history = extend_history(history, item.id)
+        return SimulateBlock(head.hash, block.timestamp, tuple(contents.transactions[:needed]))

@@ -133,6 +133,8 @@ class Speculation:
         self._runs: dict[BundleRollup, SpeculativeRun] = {}
         self.scratch_vm: VM | None = None
         """The rollup's VM after the latest pass, or None if nothing was pending."""
+        self.statuses: Mapping[Digest, Status] = {}
+        """The outcomes that the latest pass predicted."""
         self.runs_executed = 0
         """The number of runs that were not served from the cache."""
 
@@ -144,10 +146,10 @@ class Speculation:
     def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         if not self._engine.pending:
-            self._runs, self.scratch_vm = {}, None
+            self._runs, self.scratch_vm, self.statuses = {}, None, {}
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
-        self._runs, self.scratch_vm = {}, state.vms.get(self._rollup)
+        self._runs, self.scratch_vm, self.statuses = {}, state.vms.get(self._rollup), state.statuses
         verdicts = [self._visit(entry, state) for entry in self._engine.pending]
         return [verdict for verdict in verdicts if verdict is not None]
 

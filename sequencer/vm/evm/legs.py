@@ -19,7 +19,7 @@ from sequencer.vm.interface import BlockContext, LegFailure
 
 Problem: TypeAlias = tuple[str, str]
 """A failure code and its explanation."""
-_UNTAKEN = "UNTAKEN_MESSAGE", "no later leg took its message"
+UNTAKEN = "UNTAKEN_MESSAGE", "no later leg took its message"
 
 
 def run_legs(
@@ -38,9 +38,9 @@ def run_legs(
             yield
         problem = yield from _run_leg(vm, transaction, mailbox, block, executions, find_chain)
         if problem := problem or mailbox.apply_logs(index, _list_logs(executions[-1])):
-            return _make_failure(vm.rollup.id, index, problem)
+            return make_failure(vm.rollup.id, index, problem)
     for index, _ in mailbox.open.values():
-        return _make_failure(legs[index][0].rollup.id, index, _UNTAKEN)
+        return make_failure(legs[index][0].rollup.id, index, UNTAKEN)
     return None
 
 
@@ -60,14 +60,14 @@ def run_wrapper(
             problem = check_sender(vm, leg.transaction)
             problem = problem or (yield from _run_leg(vm, leg.transaction, mailbox, block, executions, find_chain))
             if problem := problem or check_sent(leg, _list_logs(executions[-1])):
-                return _make_failure(leg.rollup, leg.position, problem)
+                return make_failure(leg.rollup, leg.position, problem)
             for key in filter(None, map(read_taken, _list_logs(executions[-1]))):
                 mailbox.open.pop(key, None)
         for key, message in leg.list_keyed_messages():
             if message.chain_id in rollups:
                 mailbox.open[key], destinations[key] = (leg.position, message.payload), rollups[message.chain_id]
     for key, (position, _) in mailbox.open.items():
-        return _make_failure(destinations[key], position, _UNTAKEN)
+        return make_failure(destinations[key], position, UNTAKEN)
     return None
 
 
@@ -129,7 +129,8 @@ def _list_logs(execution: Execution) -> Iterator[Log]:
         yield from logs
 
 
-def _make_failure(rollup: RollupId, position: int, problem: Problem) -> LegFailure:
+def make_failure(rollup: RollupId, position: int, problem: Problem) -> LegFailure:
+    """Return the failure of the leg at `position`."""
     return LegFailure(rollup, problem[0], f"legs[{position}]", "success", problem[1])
 
 

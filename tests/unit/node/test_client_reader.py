@@ -13,12 +13,11 @@ from sequencer.node.rpc.backend import UnavailableError
 
 
 async def test_A39_read_waits_for_the_last_committed_block_and_fails_if_the_client_stays_behind(
-    nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+    nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    monkeypatch.setattr(client_reader, "read_head_number", lambda _: 2)
     replica = Mock()
     replica.get_alarm.return_value, replica.engine.is_frozen.return_value = None, False
-    replica.client.final_number = 1
+    replica.client.final_number, replica.client.sealed_number = 1, 2
     reader = client_reader.ClientReader(Mock(), replica, Mock())
     with pytest.raises(UnavailableError):
         await reader.get_final_number()

@@ -37,7 +37,7 @@ from sequencer.protocol.host.events import (
     PeerConnected,
     TimerFired,
 )
-from sequencer.protocol.host.execution_api import FinalizeBlock
+from sequencer.protocol.host.execution_api import SealBlock
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.node_fakes import GatedStore, RecordingSink, ScriptedCore, make_driver, make_send
@@ -61,8 +61,8 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
     await wait_until(lambda: sink.lines == ["send 1", "send 2"])
 
 
-async def test_A37_client_finalizes_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
-    store, call = GatedStore(), FinalizeBlock(1, bytes(32))
+async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
+    store, call = GatedStore(), SealBlock(bytes(32), 1, b"", (), False)
     store.gate.clear()
     driver = make_driver(ScriptedCore(first=[make_persist(1), CallExecutionClient(call)]), store, RecordingSink())
     driver.call_client = client = Mock()

@@ -40,7 +40,6 @@ def test_revert_codes_in_atomicity_match_the_code() -> None:
     paths = [*get_sources("sequencer/execution"), *get_sources("sequencer/vm")]
     raised = {code for path in paths for code in find_raised_codes(path.read_text())}
     documented = read_codes(get_section(ATOMICITY, "Conditions")) | read_codes(get_section(ATOMICITY, "Built-in VMs"))
-    documented |= set(re.findall(r"`([A-Z_]+)@", (ROOT / "specs/execution-api.md").read_text()))
     operations, *_ = read_tables(get_section(read_document("specs/staking.md"), "K1 · Stakes elect the committee"))
     documented |= {code for row in operations for code in re.findall(r"`([A-Z_]+)`", row[2])}
     documented |= read_codes(get_section(read_document("specs/directory.md"), "A51 · Registration"))

@@ -1,0 +1,88 @@
+"""Run an executor's execution client: its process if the operator has none, its stored blocks and its calls."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from typing import NamedTuple
+
+import trio
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.node.executor.client_genesis import compute_genesis_hash, make_client_genesis
+from sequencer.node.executor.execution_client import ExecutionClient
+from sequencer.node.executor.geth import Geth
+from sequencer.node.executor.geth_process import GETH_DIRECTORY, GethProcess, find_geth
+from sequencer.node.executor.payloads import PAYLOADS_FILE, PayloadStore
+from sequencer.node.home.config_file import ConfigError
+from sequencer.node.home.home import Home
+from sequencer.node.runtime.driver import Driver
+from sequencer.protocol.chain.genesis import CLIENT_VM, Rollup
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.primitives import Digest
+from sequencer.vm.client.vm import get_block_gas_limit
+
+_SETTINGS = "rpc_url", "engine_url", "jwt_secret_file"
+
+
+class RunningClient(NamedTuple):
+    """What the other services of an executor may use."""
+
+    geth: Geth
+    payloads: PayloadStore
+
+
+def check_client(home: Home) -> Rollup | None:
+    """Return the node's rollup if a client runs it. Raise `LocalError` if geth or one of its settings is missing."""
+    settings = home.config.executor
+    rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
+    given = [name for name in _SETTINGS if getattr(settings, name)]
+    if rollup is None or not rollup.has_execution_client:
+        if given:
+            raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {CLIENT_VM} has a client; remove it")
+        return None
+    if not given:
+        find_geth()
+    elif missing := [name for name in _SETTINGS if name not in given]:
+        raise ConfigError(f"executor.{missing[0]}", f"is required with {given[0]}; set it, or remove both to run geth")
+    else:
+        _read_secret(home)
+    return rollup
+
+
+def _read_secret(home: Home) -> bytes:
+    path = home.path / home.config.executor.jwt_secret_file
+    try:
+        if len(secret := bytes.fromhex(path.read_text().strip().removeprefix("0x"))) == 32:
+            return secret
+    except (OSError, ValueError):
+        pass
+    raise ConfigError(
+        "executor.jwt_secret_file", f"{path} does not hold 64 hex digits; name geth's --authrpc.jwtsecret"
+    )
+
+
+@asynccontextmanager
+async def run_client(
+    home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger
+) -> AsyncIterator[RunningClient]:
+    """Perform the driver's calls to the client of a rollup that `check_client` has returned."""
+    genesis, settings = make_client_genesis(home.genesis, rollup), home.config.executor
+    with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_genesis_hash(genesis))) as store:
+        async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
+            if settings.rpc_url:
+                await geth.connect(settings.rpc_url, settings.engine_url, _read_secret(home))
+
+            async def start() -> None:
+                if not settings.rpc_url:
+                    await process.start()
+
+            async def download(number: int, block_hash: Digest) -> None:
+                raise LocalError(f"this executor lacks the blocks up to {number}")
+
+            process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
+            client = ExecutionClient(geth, rollup.chain_id, store, start, download, log)
+            driver.call_client = client.submit
+            nursery.start_soon(client.run, driver.event_queue.put_nowait)
+            yield RunningClient(geth, store)
+            nursery.cancel_scope.cancel()

@@ -1,0 +1,150 @@
+"""The JSON-RPC methods of an unmodified geth, on its ordinary port and on that of the Engine API (A37)."""
+
+from __future__ import annotations
+
+import hmac
+import time
+from base64 import urlsafe_b64encode
+from collections.abc import Generator, Iterable, Sequence
+from typing import Any
+
+import httpx
+
+from sequencer.api.encoding import read_hex, to_hex
+from sequencer.api.errors import ErrorCode, RevertError, RpcError
+from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Log
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
+from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
+from sequencer.protocol.host.execution_api import ClientReceipt
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.transport import Endpoint, Params, RpcCaller
+
+GETH_VERSION = "1.17.10"
+"""All executors of a rollup must compute the same results, and `testing_buildBlockV1` is not a stable interface."""
+INSTALL_COMMAND = f"go install github.com/ethereum/go-ethereum/cmd/geth@v{GETH_VERSION}"
+BLOCK_TIMEOUT_SECONDS = 120
+RESPONSE_BYTES_PER_GAS = 10
+"""A simulated transaction can return two bytes per unit of gas, which take twice as much as hex."""
+ZERO_HASH, ZERO_ADDRESS = to_hex(bytes(32)), to_hex(bytes(20))
+
+
+def list_required_flags(gas_limit: int) -> list[str]:
+    """Return the flags that geth needs to run a rollup with this block gas limit."""
+    flags = f"--http --http.api eth,testing --miner.gaslimit {gas_limit} --rpc.gascap 0 --rpc.evmtimeout 0"
+    return f"{flags} --rpc.http-body-limit 128 --syncmode full --nodiscover --maxpeers 0".split()
+
+
+class _JwtAuth(httpx.Auth):
+    """Signs a new token for each request, because the Engine API accepts one only for a minute."""
+
+    def __init__(self, secret: bytes) -> None:
+        self._secret = secret
+
+    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
+        signed = _encode(b'{"alg":"HS256","typ":"JWT"}') + b"." + _encode(b'{"iat":%d}' % time.time())
+        token = signed + b"." + _encode(hmac.digest(self._secret, signed, "sha256"))
+        request.headers["authorization"] = f"Bearer {token.decode()}"
+        yield request
+
+
+def _encode(data: bytes) -> bytes:
+    return urlsafe_b64encode(data).rstrip(b"=")
+
+
+class Geth(RpcCaller):
+    """The connections to one executor's geth. Every block that it has is final, so reads need no filter.
+
+    `call` and `simulate` serve users. They have connections of their own, so they cannot hold up the sealing of blocks.
+    geth caps neither the gas nor the time of a call, which is left to the caller.
+    """
+
+    def __init__(self, gas_limit: int) -> None:
+        self.gas_limit = gas_limit
+        """That of every block."""
+        self._endpoints: tuple[Endpoint, ...] = ()
+
+    async def connect(self, rpc_url: str, engine_url: str, secret: bytes) -> None:
+        """Send all further calls to these URLs."""
+        await self.aclose()
+        limit, seconds = RESPONSE_BYTES_PER_GAS * self.gas_limit, BLOCK_TIMEOUT_SECONDS
+        self._endpoints = (
+            Endpoint(rpc_url, name="geth"),
+            Endpoint(rpc_url, limit, name="geth", timeout_seconds=seconds),
+            Endpoint(engine_url, name="geth's Engine API", timeout_seconds=seconds, auth=_JwtAuth(secret)),
+        )
+
+    async def aclose(self) -> None:
+        endpoints, self._endpoints = self._endpoints, ()
+        for endpoint in endpoints:
+            await endpoint.aclose()
+
+    def _get_endpoint(self, index: int) -> Endpoint:
+        if not self._endpoints:
+            raise UnreachableError("geth is not running", check="connect")
+        return self._endpoints[index]
+
+    @property
+    def rpc(self) -> Endpoint:
+        """The ordinary port, for the executor's own calls."""
+        return self._get_endpoint(1)
+
+    @property
+    def engine(self) -> Endpoint:
+        """The port of the Engine API."""
+        return self._get_endpoint(2)
+
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        return await self._get_endpoint(0).call(method, parameters)
+
+    async def simulate(self, transactions: Sequence[Transaction], timestamp: int | None = None) -> list[dict[str, Any]]:
+        """Run transactions on the latest block without their nonces and fees, and return geth's result for each.
+
+        `read_result` decodes a result. The mailbox lets such a transaction send any message, and one can take a message
+        if `courier.make_delivery` precedes it. `timestamp` must be above that of the latest block.
+        """
+        calls = [format_call(each, is_exact=False) for each in transactions]
+        block = {"calls": calls, "blockOverrides": {} if timestamp is None else {"time": hex(timestamp)}}
+        results: list[dict[str, Any]]
+        results = (await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"]))[0]["calls"]
+        return results
+
+
+def format_call(transaction: Transaction, is_exact: bool) -> dict[str, Any]:
+    """Return a transaction as a call of `eth_simulateV1`. Unless `is_exact`, it has neither a nonce nor a fee."""
+    call: dict[str, Any] = {"from": transaction.sender, "to": transaction.to or None, "input": transaction.data}
+    call |= {"value": hex(transaction.value), "gas": hex(transaction.gas)}
+    if transaction.access_list:
+        call["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
+    if not is_exact:
+        return call
+    call["nonce"], max_fee = hex(transaction.nonce), hex(transaction.max_fee_per_gas)
+    if transaction.type < DYNAMIC_FEE:
+        return call | {"gasPrice": max_fee}
+    return call | {"maxFeePerGas": max_fee, "maxPriorityFeePerGas": hex(transaction.max_priority_fee_per_gas)}
+
+
+def read_result(transaction_hash: bytes, result: dict[str, Any]) -> ClientReceipt:
+    """Decode a receipt, or the result of a simulated call. Only the logs of the mailbox are kept."""
+    if result["status"] not in ("0x0", "0x1"):
+        raise ValueError(f"unknown status {result['status']}")
+    error = result.get("error") or {}
+    message, revert_data = error.get("message", ""), None
+    if message.startswith("execution reverted"):
+        revert_data = bytes.fromhex(error.get("data", "0x")[2 : 2 + 2 * MAX_REVERT_DATA_BYTES])
+    logs = tuple(_read_logs(result["logs"] or ()))
+    return ClientReceipt(transaction_hash, result["status"] == "0x1", logs, revert_data, message[:256])
+
+
+def _read_logs(logs: Iterable[dict[str, Any]]) -> Iterable[Log]:
+    mailbox = to_hex(MAILBOX_ADDRESS)
+    for log in logs:
+        if log["address"] == mailbox:
+            topics = tuple(bytes.fromhex(each[2:]) for each in log["topics"])
+            yield Log(MAILBOX_ADDRESS, topics, bytes.fromhex(log["data"][2:]))
+
+
+def convert_error(error: ResponseError) -> RpcError:
+    """Return the error with which a server passes on geth's. A revert keeps its data, which wallets decode."""
+    if error.code == ErrorCode.EXECUTION_REVERTED:
+        return RevertError(error.message, read_hex(error.data.get("data", "0x"), "error.data"))
+    return RpcError(next((code for code in ErrorCode if code == error.code), ErrorCode.SERVER_ERROR), error.message)

@@ -1,0 +1,100 @@
+"""Run geth from PATH for an executor whose operator runs none."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import secrets
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import trio
+
+from sequencer.node.executor.geth import INSTALL_COMMAND, Geth, list_required_flags
+from sequencer.node.executor.process import ChildProcess
+from sequencer.protocol.errors import LocalError
+
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
+
+GETH_DIRECTORY, PID_FILE = "geth", "pid"
+"""geth's data directory in a home, and the file in it that has the id of the running process."""
+STOP_SECONDS = 3.0
+"""A geth that is killed only loses blocks, which it gets again after a restart."""
+_FLAGS = """--http.addr 127.0.0.1 --http.port 0 --authrpc.addr 127.0.0.1 --authrpc.port 0 --nat none --ipcdisable
+    --cache 128 --history.transactions 0 --log.rotate --log.maxsize 10 --log.maxbackups 1"""
+_LISTENING = re.compile(rb"HTTP server started +endpoint=(\S+) auth=(true|false)")
+_KEPT_OUTPUT_BYTES = 64 << 10
+
+
+def find_geth() -> str:
+    """Return the path of geth, or raise `LocalError` with the command that installs it."""
+    path = shutil.which("geth")
+    if path is None:
+        raise LocalError(f"geth is not on PATH; install it with `{INSTALL_COMMAND}`", check="geth")
+    return path
+
+
+class GethProcess:
+    """A geth that listens only on loopback, has no peers, and cannot outlive this process."""
+
+    def __init__(self, nursery: trio.Nursery, directory: Path, genesis: dict[str, Any], geth: Geth) -> None:
+        """The process runs in `nursery`. `geth` is connected to it whenever it starts."""
+        self._nursery, self._directory, self._genesis, self._geth = nursery, directory, genesis, geth
+        self._is_running = False
+
+    async def start(self) -> None:
+        """Return once geth listens, which it may do already. Raise `LocalError` if it exits before that."""
+        if not self._is_running:
+            await self._initialize()
+            await self._nursery.start(self._run)
+
+    async def _initialize(self) -> None:
+        if (path := self._directory / "genesis.json").exists():
+            return
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        (self._directory / "jwt.hex").write_text(secrets.token_hex(32))
+        (self._directory / "config.toml").write_text('[Node.P2P]\nListenAddr = ""\n')  # No flag closes that port.
+        (draft := path.with_suffix(".new")).write_text(json.dumps(self._genesis))
+        command = [find_geth(), "--datadir", str(self._directory), "--cache", "16", "init", str(draft)]
+        result = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
+        if result.returncode:
+            raise LocalError(self._describe_failure(result.stderr))
+        draft.rename(path)
+
+    async def _run(self, task_status: TaskStatus[None]) -> None:
+        directory = self._directory
+        command = [find_geth(), "--config", str(directory / "config.toml"), "--datadir", str(directory)]
+        command += ["--authrpc.jwtsecret", str(directory / "jwt.hex"), "--log.file", str(directory / "geth.log")]
+        command += ["--networkid", str(self._genesis["config"]["chainId"]), *_FLAGS.split()]
+        child = ChildProcess([*command, *list_required_flags(self._geth.gas_limit)], STOP_SECONDS)
+        assert child.process.stdout is not None
+        try:
+            (directory / PID_FILE).write_text(str(child.process.pid))
+            async with trio.lowlevel.FdStream(os.dup(child.process.stdout.fileno())) as stdout:
+                output, urls = b"", dict[bytes, str]()
+                while len(urls) < 2:
+                    if not (chunk := await stdout.receive_some()):
+                        raise LocalError(self._describe_failure(output))
+                    output = output[-_KEPT_OUTPUT_BYTES:] + chunk
+                    urls |= {has_auth: f"http://{address.decode()}" for address, has_auth in _LISTENING.findall(output)}
+                secret = bytes.fromhex((directory / "jwt.hex").read_text())
+                await self._geth.connect(urls[b"false"], urls[b"true"], secret)
+                self._is_running = True
+                task_status.started()
+                while await stdout.receive_some():  # It would block on a full pipe.
+                    pass
+        finally:
+            with trio.CancelScope(shield=True):
+                with suppress(OSError):
+                    (directory / PID_FILE).unlink()
+                await self._geth.aclose()  # Another program may get its ports.
+                await trio.to_thread.run_sync(child.stop)
+            self._is_running = False
+
+    def _describe_failure(self, output: bytes) -> str:
+        last_line = (output.decode(errors="replace").strip().splitlines() or ["no output"])[-1][:200]
+        return f"geth failed to start: {last_line}; see {self._directory}, or install geth with `{INSTALL_COMMAND}`"

@@ -1,0 +1,169 @@
+"""The sealed blocks of a client rollup, which an executor stores before its client imports them (A37).
+
+geth loses its recent blocks when it is killed, and the sequencer may have pruned their items by then.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated, Any
+
+from msgspec import Meta
+
+from sequencer.api.encoding import read_hex, to_hex
+from sequencer.node.executor.client_genesis import compute_cancun_hash
+from sequencer.node.executor.geth import ZERO_ADDRESS, ZERO_HASH
+from sequencer.protocol.codec import U64, WireStruct, decode, encode
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.ethereum.block import BLOOM_BYTES, Header
+from sequencer.protocol.ethereum.trie import compute_list_root
+from sequencer.protocol.primitives import Digest
+
+PAYLOADS_FILE = "payloads.sqlite"
+MAX_PAGE_BYTES, MAX_PAGE_PAYLOADS = 1 << 20, 256
+_COLUMNS = "(number INTEGER PRIMARY KEY, hash BLOB NOT NULL, payload BLOB NOT NULL)"
+
+
+class Payload(WireStruct, frozen=True):
+    """The fields of an Engine API payload that the block rule does not fix, without the block's hash."""
+
+    parent_hash: Digest
+    state_root: Digest
+    receipts_root: Digest
+    logs_bloom: Annotated[bytes, Meta(min_length=BLOOM_BYTES, max_length=BLOOM_BYTES)]
+    number: U64
+    gas_limit: U64
+    gas_used: U64
+    timestamp: U64
+    extra_data: Annotated[bytes, Meta(max_length=32)]
+    base_fee: Annotated[bytes, Meta(min_length=32, max_length=32)]
+    transactions: tuple[bytes, ...]
+
+    @staticmethod
+    def from_json(value: dict[str, Any]) -> Payload:
+        """Convert an `ExecutionPayloadV3`."""
+        parent_hash, state_root, receipts_root, logs_bloom, extra_data = (
+            read_hex(value[name], name)
+            for name in ("parentHash", "stateRoot", "receiptsRoot", "logsBloom", "extraData")
+        )
+        number, gas_limit, gas_used, timestamp, base_fee = (
+            int(value[name], 16) for name in ("blockNumber", "gasLimit", "gasUsed", "timestamp", "baseFeePerGas")
+        )
+        raws = tuple(bytes.fromhex(each[2:]) for each in value["transactions"])
+        roots, amounts = (parent_hash, state_root, receipts_root), (number, gas_limit, gas_used, timestamp)
+        return Payload(*roots, logs_bloom, *amounts, extra_data, base_fee.to_bytes(32), raws)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the `ExecutionPayloadV3`."""
+        return {
+            "blockHash": to_hex(self.compute_hash()),
+            "parentHash": to_hex(self.parent_hash),
+            "stateRoot": to_hex(self.state_root),
+            "receiptsRoot": to_hex(self.receipts_root),
+            "logsBloom": to_hex(self.logs_bloom),
+            "blockNumber": hex(self.number),
+            "gasLimit": hex(self.gas_limit),
+            "gasUsed": hex(self.gas_used),
+            "timestamp": hex(self.timestamp),
+            "extraData": to_hex(self.extra_data),
+            "baseFeePerGas": hex(int.from_bytes(self.base_fee)),
+            "transactions": list(map(to_hex, self.transactions)),
+            "feeRecipient": ZERO_ADDRESS,
+            "prevRandao": ZERO_HASH,
+            "withdrawals": [],
+            "blobGasUsed": "0x0",
+            "excessBlobGas": "0x0",
+        }
+
+    def compute_hash(self) -> Digest:
+        """Return the hash of the block, which covers every field."""
+        header = Header(
+            parent_hash=self.parent_hash,
+            state_root=self.state_root,
+            transactions_root=compute_list_root(self.transactions),
+            receipts_root=self.receipts_root,
+            logs_bloom=self.logs_bloom,
+            number=self.number,
+            gas_limit=self.gas_limit,
+            gas_used=self.gas_used,
+            timestamp=self.timestamp,
+            extra_data=self.extra_data,
+            base_fee_per_gas=int.from_bytes(self.base_fee),
+        )
+        return compute_cancun_hash(header)
+
+
+class PayloadStore:
+    """The blocks from 1 to `last_number`. The methods block, are thread-safe and raise `StoreError`.
+
+    Downloaded blocks are verified from the newest to the oldest. They are *staged* until they reach the stored ones.
+    """
+
+    def __init__(self, path: Path, genesis_hash: Digest) -> None:
+        self._path, self._genesis_hash, self._lock = path, genesis_hash, threading.Lock()
+        self._connection = sqlite3.connect(path, check_same_thread=False)
+        with self._transaction() as database:
+            database.execute("PRAGMA journal_mode = WAL")
+            database.execute("PRAGMA synchronous = FULL")
+            for table in ("payloads", "staged"):
+                database.execute(f"CREATE TABLE IF NOT EXISTS {table} {_COLUMNS}")
+            self.last_number: int = database.execute("SELECT max(number) FROM payloads").fetchone()[0] or 0
+
+    def close(self) -> None:
+        with self._lock:
+            self._connection.close()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with self._lock, self._connection:
+                yield self._connection
+        except sqlite3.Error as error:
+            raise StoreError(f"{self._path}: {error}") from error
+
+    def append(self, payload: Payload, block_hash: Digest) -> None:
+        """Store the next block durably."""
+        with self._transaction() as database:
+            database.execute("INSERT INTO payloads VALUES (?, ?, ?)", (payload.number, block_hash, encode(payload)))
+        self.last_number = payload.number
+
+    def get(self, number: int) -> Payload:
+        """Return a stored block."""
+        with self._transaction() as database:
+            (data,) = database.execute("SELECT payload FROM payloads WHERE number = ?", (number,)).fetchone()
+        return decode(data, Payload, "payload")
+
+    def list_hashes(self, first: int, last: int) -> list[Digest]:
+        """Return the hashes of the blocks in an inclusive range, as far as they exist. It may start at the genesis."""
+        with self._transaction() as database:
+            query = "SELECT hash FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number"
+            return [self._genesis_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
+
+    def read_page(self, last: int) -> list[bytes]:
+        """Return encoded blocks in descending order from `last`. Only the final one exceeds the size of a page."""
+        page, size = list[bytes](), 0
+        with self._transaction() as database:
+            query = "SELECT payload FROM payloads WHERE number <= ? ORDER BY number DESC LIMIT ?"
+            for (data,) in database.execute(query, (last, MAX_PAGE_PAYLOADS)) if last <= self.last_number else ():
+                page.append(data)
+                if (size := size + len(data)) >= MAX_PAGE_BYTES:
+                    break
+        return page
+
+    def stage(self, blocks: Sequence[tuple[Payload, Digest]]) -> None:
+        """Keep verified blocks, each with its hash, until their ancestors have arrived."""
+        with self._transaction() as database:
+            rows = [(payload.number, block_hash, encode(payload)) for payload, block_hash in blocks]
+            database.executemany("INSERT OR REPLACE INTO staged VALUES (?, ?, ?)", rows)
+
+    def append_staged(self, last: int) -> None:
+        """Store the staged blocks, which must continue the stored ones up to `last`."""
+        with self._transaction() as database:
+            query = "INSERT INTO payloads SELECT * FROM staged WHERE number > ? AND number <= ?"
+            database.execute(query, (self.last_number, last))
+            database.execute("DELETE FROM staged")
+        self.last_number = last

@@ -1,0 +1,135 @@
+"""Choose the transactions of a client's block without running them, and judge a bundle by its receipts (A38).
+
+A client refuses a whole block if one transaction is invalid, and the rollup would then stop for good. Admission
+therefore relies only on the accounts at the parent. Under the Cancun rules, nothing but an account's own transactions
+can lower its balance or change its nonce, unless it has code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec import structs
+
+from sequencer.protocol.ethereum.mailbox import read_taken
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.host.execution_api import ClientAccount, ClientReceipt
+from sequencer.protocol.items.courier import make_delivery, make_permit
+from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, EthereumLeg, Wrapper
+from sequencer.protocol.primitives import RollupId
+from sequencer.vm.evm.legs import (
+    UNTAKEN,
+    Problem,
+    check_deadline,
+    check_sent,
+    describe_funds,
+    describe_output,
+    make_failure,
+)
+from sequencer.vm.interface import BlockContext, LegFailure
+
+_UNDECLARED = b"Mailbox: undeclared message"
+
+
+def list_senders(wrapper: Wrapper, rollup: RollupId) -> Iterator[bytes]:
+    """Yield the accounts that `BlockContents` needs for a wrapper."""
+    yield from (leg.transaction.sender for leg in wrapper.legs if leg.rollup == rollup)
+    if any(leg.messages for leg in wrapper.legs):
+        yield COURIER
+
+
+class BlockContents:
+    """The valid transactions of the wrappers that were added so far."""
+
+    def __init__(
+        self, rollup: RollupId, accounts: Mapping[bytes, ClientAccount], base_fee: int, timestamp: int
+    ) -> None:
+        """`accounts` has the state at the parent. `base_fee` and `timestamp` are those of the block."""
+        self.transactions: list[Transaction] = []
+        self._rollup, self._base_fee, self._timestamp = rollup, base_fee, timestamp
+        self._accounts = dict(accounts)
+        """The next nonces, and the balances that no admitted transaction may spend."""
+
+    def add(self, wrapper: Wrapper) -> LegFailure | None:
+        """Add the valid transactions of a plain wrapper. Add all of a bundle's, or none and return the reason."""
+        if wrapper.is_plain:
+            for leg in wrapper.legs:
+                if self._admit(leg.transaction, self._accounts) is None:
+                    self.transactions.append(leg.transaction)
+            return None
+        if failure := check_deadline(wrapper, (self._rollup,), BlockContext(0, 1_000 * self._timestamp)):
+            return failure
+        accounts = {sender: self._accounts[sender] for sender in list_senders(wrapper, self._rollup)}
+        transactions = []
+        for leg, transaction in self._list_steps(wrapper):
+            if transaction.sender == COURIER:
+                fields = {"chain_id": leg.transaction.chain_id, "max_fee_per_gas": self._base_fee}
+                unsigned = structs.replace(transaction, nonce=accounts[COURIER].nonce, **fields)
+                transaction = sign_transaction(unsigned, COURIER_KEY)
+            if problem := self._admit(transaction, accounts):
+                return make_failure(self._rollup, leg.position, problem)
+            transactions.append(transaction)
+        self._accounts.update(accounts)
+        self.transactions += transactions
+        return None
+
+    def _list_steps(self, wrapper: Wrapper) -> Iterator[tuple[EthereumLeg, Transaction]]:
+        """Yield this rollup's transactions, each after those of the courier that it needs."""
+        chain_id, deliveries = _get_chain_id(wrapper, self._rollup), list[Transaction]()
+        for leg in wrapper.legs:
+            if leg.rollup == self._rollup:
+                permits = [make_permit(len(leg.messages))] if leg.messages else []
+                yield from ((leg, each) for each in (*deliveries, *permits, leg.transaction))
+                deliveries = []
+            deliveries += [make_delivery(*each) for each in leg.list_keyed_messages() if each[1].chain_id == chain_id]
+
+    def _admit(self, transaction: Transaction, accounts: dict[bytes, ClientAccount]) -> Problem | None:
+        nonce, balance, has_code = accounts[transaction.sender]
+        if has_code:
+            return "NOT_EOA", "sender not an eoa"
+        if transaction.max_fee_per_gas < self._base_fee:
+            fees = f"maxFeePerGas: {transaction.max_fee_per_gas}, baseFee: {self._base_fee}"
+            return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
+        if transaction.nonce != nonce:
+            order = "low" if transaction.nonce < nonce else "high"
+            return "NONCE", f"nonce too {order}: next nonce {nonce}, tx nonce {transaction.nonce}"
+        if balance < (cost := transaction.gas * transaction.max_fee_per_gas + transaction.value):
+            return "INSUFFICIENT", describe_funds(transaction, balance, cost)
+        accounts[transaction.sender] = ClientAccount(nonce + 1, balance - cost)
+        return None
+
+
+def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[ClientReceipt]) -> LegFailure | None:
+    """Return the first failure of a bundle. This consumes a block's receipts up to those of its legs."""
+    chain_id, untaken = _get_chain_id(wrapper, rollup), dict[bytes, int]()
+    for leg in wrapper.legs:
+        if leg.rollup == rollup:
+            receipt = next((each for each in receipts if each.hash == leg.transaction.hash), None)
+            if receipt is None:
+                return make_failure(rollup, leg.position, ("HALT", "the block lacks the transaction"))
+            if problem := _check_receipt(leg, receipt):
+                return make_failure(rollup, leg.position, problem)
+            for key in filter(None, map(read_taken, receipt.logs)):
+                untaken.pop(key, None)
+        untaken |= {key: leg.position for key, message in leg.list_keyed_messages() if message.chain_id == chain_id}
+    return next((make_failure(rollup, position, UNTAKEN) for position in untaken.values()), None)
+
+
+def find_false_yes(wrappers: Sequence[Wrapper], rollup: RollupId, receipts: Sequence[ClientReceipt]) -> int | None:
+    """Return the index of the first of a block's committed bundles that its receipts contradict (A12)."""
+    remaining = iter(receipts)
+    return next((index for index, each in enumerate(wrappers) if judge(each, rollup, remaining)), None)
+
+
+def _get_chain_id(wrapper: Wrapper, rollup: RollupId) -> int | None:
+    return next(leg.transaction.chain_id for leg in wrapper.legs if leg.rollup == rollup)
+
+
+def _check_receipt(leg: EthereumLeg, receipt: ClientReceipt) -> Problem | None:
+    if receipt.is_success:
+        return check_sent(leg, receipt.logs)
+    if receipt.revert_data is None:
+        return "HALT", receipt.error
+    if _UNDECLARED in receipt.revert_data:
+        return "MESSAGE_MISMATCH", "the leg sent more messages than the wrapper declares"
+    return "REVERT", describe_output(receipt.revert_data)
