@@ -329,7 +329,9 @@ GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[results.Slashin
 VOTES = Method("seq_votes", NoParams, list[results.ViewInfo], is_open_during_alarm=True)
 """Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo], is_open_during_alarm=True)
-"""Returns the rollups from the genesis."""
+"""Returns the rollups that have started."""
+GET_DIRECTORY = Method("seq_getDirectory", NoParams, results.DirectoryResponse, is_open_during_alarm=True)
+"""Returns all rollups with the seats of their executors, including those that have yet to start."""
 GENESIS = Method("seq_genesis", NoParams, results.GenesisResponse, is_open_during_alarm=True)
 """Returns the canonical bytes of the genesis."""
 GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceInfo], is_open_during_alarm=True)

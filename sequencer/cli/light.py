@@ -86,6 +86,15 @@ def get_state_directory(genesis: Genesis) -> Path:
     return base / "sequencer" / genesis.chain_id.hex() / "epochs"
 
 
+def add_saved_directory(genesis: Genesis) -> Genesis:
+    """Return the genesis with the rollups and executors that the user's commands have verified last (A50)."""
+    from sequencer.protocol.chain.directory import amend_genesis, decode_directory
+
+    path = get_state_directory(genesis).with_name(DIRECTORY_FILE)
+    data = path.read_bytes() if path.is_file() else b""
+    return amend_genesis(genesis, decode_directory(data)) if data else genesis
+
+
 def open_archive(directory: Path) -> EpochChangeStore:
     """Open a directory of epoch changes. Writes are not synced, because the proofs can be fetched again."""
     from sequencer.node.store.disk import Disk, Durability
@@ -136,9 +145,13 @@ def _update(
 ) -> LightClient:
     import trio
 
+    from sequencer.node.store.disk import Disk, Durability
+    from sequencer.protocol.chain.directory import list_entries
+    from sequencer.protocol.codec import encode
     from sequencer.protocol.crypto.signatures import verify_ed25519
     from sequencer.protocol.light import LightClient, TrustedEpoch
     from sequencer.protocol.light.trust import is_seeded
+    from sequencer.sdk.directory import sync_directory
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
     from sequencer.sdk.transport import Endpoint
 
@@ -158,6 +171,11 @@ def _update(
     async def follow() -> None:
         async with Endpoint(resolve_url(url)) as node:
             await sync_epochs(client, node)
+            await sync_directory(client, node)
 
     trio.run(follow)
+    if client.archive is archive:
+        saved = encode(list_entries(client.genesis)) if client.genesis.directory_digest else b""
+        if saved or is_seeded(genesis):
+            Disk(Durability.OS).replace(directory.with_name(DIRECTORY_FILE), saved)
     return client

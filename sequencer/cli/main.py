@@ -11,14 +11,14 @@ import typer
 from typer.core import TyperGroup
 
 from sequencer import __version__
-from sequencer.cli import account, bridge, bundle, init, new, node, proof, query, stake
+from sequencer.cli import account, bridge, bundle, init, new, node, proof, query, rollup, stake
 from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
 
 SECTIONS = {
     "Run": ("devnet", "new", "init", "node"),
-    "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "example"),
+    "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "rollup", "example"),
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
 
@@ -55,6 +55,7 @@ app.add_typer(proof.app, name="proof")
 app.add_typer(query.app, name="query")
 app.add_typer(bridge.app, name="bridge")
 app.add_typer(stake.app, name="stake")
+app.add_typer(rollup.app, name="rollup")
 app.add_typer(fault.app, name="fault")
 
 

@@ -88,13 +88,19 @@ def join_genesis(
         problem = f"{genesis_file} is a development genesis, whose test controls let anyone change any account"
         raise VerificationError(f"{problem}; ask for one from `sequencer init`", check="genesis.development")
     members = read_members([genesis_file.with_name(MEMBERS_FILE)])
-    count = len(genesis.validators) + sum(len(rollup.executors) for rollup in genesis.rollups)
+    # A continuation carries over the seats of registered rollups, whose executors need not be members.
+    named = {member.rollup for member in members if not isinstance(member, ValidatorMember)}
+    carried = [each for each in genesis.rollups if genesis.predecessor is not None and each.name not in named]
+    count = len(genesis.validators) + sum(len(each.executors) for each in genesis.rollups if each not in carried)
     if own not in members or len(members) != count or not all(_is_listed(member, genesis) for member in members):
         problem = f"{genesis_file} and {MEMBERS_FILE} must list {own.name} exactly as in {MEMBER_FILE}"
         raise VerificationError(f"{problem}, and agree on all other members", check="member.missing")
     state, result = None, describe_genesis(genesis)
     if genesis.predecessor is not None:
-        state = verify_continuation(genesis, read_export(), load_node_vms)
+        state = verify_continuation(genesis, export := read_export(), load_node_vms)
+        if changed := [each.name for each in carried if each.executors != export.genesis.get_rollup(each.id).executors]:
+            problem = f"{genesis_file} gives {changed[0]} executors that are neither members nor its previous ones"
+            raise VerificationError(problem, check="member.missing")
     elif expects_continuation:
         problem = f"{genesis_file} does not continue another network, but has a state of its own"
         raise VerificationError(f"{problem}; the coordinator must pass --export too", check="continuation.predecessor")

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from sequencer.cli.wallet import Wallet
     from sequencer.protocol.items.accusation import Offence
     from sequencer.sdk.builder import Account, BundleBuilder
+    from sequencer.sdk.client import Client
 
 app = Typer(help="Bond stake and register validators.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -215,22 +216,32 @@ def _transact(
 ) -> None:
     """Send a system operation and print its outcome. Exit with 1 if it aborts."""
     from sequencer.cli.wallet import run_with_wallet
-    from sequencer.protocol.items.outcome import Status
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
-        client = wallet.client
-        if key not in wallet.accounts:
-            raise CommandError(f"--key {key}: an address cannot sign; pass a key name or a key file", "unknown_key")
+        client, account = wallet.client, get_signer(wallet, key)
         if chain_id not in (None, client.genesis.chain_id):
             raise CommandError("--rpc belongs to another network than the validator; pass the URL of one of its peers")
-        account = wallet.accounts[key]
-        receipt = await client.transact(add_operation(BundleBuilder(client.genesis), account), account)
-        result: dict[str, object] = {"id": f"0x{receipt.bundle_id.hex()}", "height": receipt.height}
-        if receipt.status is Status.COMMIT:
-            return result | {"status": "committed"}
-        legs = (await client.get_receipt(receipt.bundle_id)).failures
-        failures = [f"expected {leg.expected}, got {leg.actual}" for leg in legs]
-        return result | {"status": "aborted", "reason": receipt.reason, "failures": failures}
+        return await send_operation(client, add_operation(BundleBuilder(client.genesis), account), account)
 
     print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
+
+
+def get_signer(wallet: Wallet, key: str) -> Account:
+    """Return the account that `--key` names."""
+    if key not in wallet.accounts:
+        raise CommandError(f"--key {key}: an address cannot sign; pass a key name or a key file", "unknown_key")
+    return wallet.accounts[key]
+
+
+async def send_operation(client: Client, builder: BundleBuilder, payer: Account) -> dict[str, object]:
+    """Send a system item, and return its verified outcome in the form that `print_outcome` takes."""
+    from sequencer.protocol.items.outcome import Status
+
+    receipt = await client.transact(builder, payer)
+    result: dict[str, object] = {"id": f"0x{receipt.bundle_id.hex()}", "height": receipt.height}
+    if receipt.status is Status.COMMIT:
+        return result | {"status": "committed"}
+    legs = (await client.get_receipt(receipt.bundle_id)).failures
+    failures = [f"expected {leg.expected}, got {leg.actual}" for leg in legs]
+    return result | {"status": "aborted", "reason": receipt.reason, "failures": failures}

@@ -15,7 +15,7 @@ from sequencer.api.encoding import from_json, parse_json, read_hex, to_json
 from sequencer.api.results import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
-from sequencer.cli.light import format_time, get_state_directory, list_evidence, open_archive
+from sequencer.cli.light import add_saved_directory, format_time, get_state_directory, list_evidence, open_archive
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, UnknownEpochError, VerificationError
@@ -112,7 +112,7 @@ class OfflineVerifier:
             raise CommandError(
                 "--trust requires --epochs; to update the saved state, pass it to `sequencer proof sync`"
             )
-        saved = get_state_directory(genesis)
+        genesis, saved = add_saved_directory(genesis), get_state_directory(genesis)
         archive = open_archive(saved) if epochs is None and saved.is_dir() else MemoryArchive(sys.maxsize)
         start = None if trust is None else TrustedEpoch.parse(trust)
         self.light = LightClient(genesis, verify_ed25519, start, archive, is_expiring=not allow_unbonded)
@@ -349,7 +349,8 @@ def _describe_evidence(proof: EvidenceSummary) -> dict[str, object]:
 
 
 def _rollup_name(namespace: RollupId, genesis: Genesis) -> str:
-    return "system" if namespace == 0 else genesis.get_rollup(namespace).name
+    """A rollup that registered after the last `proof sync` has only its id."""
+    return {0: "system", **{each.id: each.name for each in genesis.rollups}}.get(namespace, f"#{namespace}")
 
 
 def _rollup_names(namespaces: Sequence[RollupId], genesis: Genesis) -> list[str]:

@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
+from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.codec import encode
@@ -26,6 +27,8 @@ from sequencer.protocol.items.bundle import (
     MAX_CONDITIONS_PER_LEG,
     MAX_ENTRIES_PER_LEG,
     PAY,
+    REGISTER,
+    SET_EXECUTOR,
     SET_EXIT,
     SET_KEYS,
     UNBOND,
@@ -170,6 +173,14 @@ class BundleBuilder:
     def add_registration(self, payer: Account | Address, registration: Registration) -> BundleBuilder:
         """Append a system operation that registers the keys and hosts of the payer's validator (K2)."""
         return self.add_system_operation(payer, operation(SET_KEYS, encode(registration)))
+
+    def add_rollup(self, payer: Account | Address, request: RollupRequest) -> BundleBuilder:
+        """Append a system operation that registers a rollup (A51)."""
+        return self.add_system_operation(payer, operation(REGISTER, encode(request)))
+
+    def add_executor_key(self, payer: Account | Address, key: ExecutorKey) -> BundleBuilder:
+        """Append a system operation that sets the key of one of the payer's seats (A52)."""
+        return self.add_system_operation(payer, operation(SET_EXECUTOR, encode(key)))
 
     def add_exit_address(self, payer: Account | Address, payee: bytes) -> BundleBuilder:
         """Append a system operation that names the L1 address to which the payer's ether goes after a freeze (S7)."""

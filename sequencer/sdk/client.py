@@ -25,6 +25,7 @@ from sequencer.api.results import (
     BlocksResponse,
     BridgeStatusResponse,
     DevAccount,
+    DirectoryResponse,
     ReceiptResponse,
     SimulationResponse,
     SlashingInfo,
@@ -34,9 +35,17 @@ from sequencer.api.results import (
     TransactionStatus,
 )
 from sequencer.api.transactions import RawTransaction, make_transaction_object
+from sequencer.protocol.chain.directory import (
+    ExecutorKey,
+    Listing,
+    RollupRequest,
+    make_listing_key,
+    make_rollup_name_key,
+)
 from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
+from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
@@ -66,6 +75,7 @@ from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import ClaimProof
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
+from sequencer.sdk.directory import sync_directory
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
 from sequencer.sdk.errors import (
@@ -133,7 +143,7 @@ class Client(RpcCaller):
 
     @property
     def genesis(self) -> Genesis:
-        """The genesis that proofs are verified against. Raises `LocalError` if it is not set."""
+        """The genesis with the rollups that `sync_rollups` has verified. Raises `LocalError` if it is not set."""
         return self.light.genesis
 
     @property
@@ -144,14 +154,15 @@ class Client(RpcCaller):
         return self._light
 
     async def fetch_genesis(self, chain_id: Digest | None = None) -> Genesis:
-        """Download the genesis and use it from now on.
+        """Download the genesis, add the rollups that have registered since, and use it from now on.
 
         Without `chain_id` and `trust`, the client trusts the node's history, and the trusting period does not apply.
 
         Raises:
             VerificationError: The genesis does not hash to `chain_id`.
         """
-        genesis = Genesis.from_bytes((await self.request(methods.GENESIS, methods.NoParams())).genesis)
+        response = await self.request(methods.GENESIS, methods.NoParams())
+        genesis = Genesis.from_bytes(response.genesis)
         if chain_id is not None and genesis.chain_id != chain_id:
             raise VerificationError(
                 f"genesis: has chain id {genesis.chain_id.hex()}, not {chain_id.hex()}", check="genesis.chain_id"
@@ -159,7 +170,24 @@ class Client(RpcCaller):
         is_expiring = chain_id is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
         self._committees, self._is_genesis_verified = None, is_expiring
-        return genesis
+        return await self.sync_rollups() if response.is_amended else genesis
+
+    async def sync_rollups(self) -> Genesis:
+        """Verify which rollups have started since the genesis, and return `genesis`, which lists them from now on."""
+        await sync_directory(self.light, self)
+        return self.genesis
+
+    async def prove_listing(self, name: str) -> tuple[RollupId, Listing]:
+        """Return the id and the verified listing of a registered rollup, even before it starts."""
+        rollup = (await self.get_state_proof("state", rollup=SYSTEM_NAME, key=make_rollup_name_key(name))).value
+        if not isinstance(rollup, int):
+            raise LocalError(f"no rollup has registered under the name {name!r}")
+        data = (await self.get_state_proof("state", rollup=SYSTEM_NAME, key=make_listing_key(rollup))).value
+        return rollup, decode(data if isinstance(data, bytes) else b"", Listing, "listing")
+
+    async def get_directory(self) -> DirectoryResponse:
+        """Return all rollups and seats, including changes that have yet to take effect, unverified."""
+        return await self.request(methods.GET_DIRECTORY, methods.NoParams())
 
     async def sync_epochs(self) -> TrustedEpoch | None:
         """Follow all committee changes that the node knows, and return the newest as a later client's `trust`."""
@@ -249,7 +277,15 @@ class Client(RpcCaller):
         return await self._fetch_proof(verify_file, request)
 
     async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
-        proven = await self.verify(verify, (await self.request(methods.GET_PROOF, request)).proof)
+        proof = (await self.request(methods.GET_PROOF, request)).proof
+        if isinstance(request, methods.VerdictProofParams):
+            await sync_directory(self.light, self, self.max_age_seconds)
+        elif getattr(request, "rollup", SYSTEM_NAME) not in (
+            SYSTEM_NAME,
+            *(each.name for each in self.genesis.rollups),
+        ):
+            await self.sync_rollups()
+        proven = await self.verify(verify, proof)
         check_matches_request(proven, request, self.genesis)
         if isinstance(proven, VerifiedState) and getattr(request, "height", None) is None:
             self.light.check_current(proven, get_time_ms(), self.max_age_seconds)
@@ -266,6 +302,8 @@ class Client(RpcCaller):
         page = (await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start)))[
             : methods.MAX_EVIDENCE_PER_QUERY
         ]
+        if any(evidence.executors for evidence in page):
+            await sync_directory(self.light, self, self.max_age_seconds)
         found = [
             verify_certificate(evidence.bytes, self.genesis, verify_ed25519)
             if evidence.executors
@@ -294,6 +332,14 @@ class Client(RpcCaller):
         """Register the result of `make_registration`. It applies from the epoch after the next one (K2)."""
         builder = BundleBuilder(self.genesis).add_registration(account, registration)
         return await self.transact(builder, account, channel=channel)
+
+    async def register_rollup(self, payer: Account, request: RollupRequest, *, channel: int = 0) -> VerifiedReceipt:
+        """Burn the deposit for a rollup. It starts with the first epoch in which all its seats have keys (A51)."""
+        return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, channel=channel)
+
+    async def set_executor(self, account: Account, key: ExecutorKey, *, channel: int = 0) -> VerifiedReceipt:
+        """Give one of the account's seats the result of `make_executor_key`, from the next epoch on (A52)."""
+        return await self.transact(BundleBuilder(self.genesis).add_executor_key(account, key), account, channel=channel)
 
     async def set_exit(self, account: Account, payee: bytes, *, channel: int = 0) -> VerifiedReceipt:
         """Name the L1 address that can claim the account's ether after a freeze. Do this before depositing (S7)."""

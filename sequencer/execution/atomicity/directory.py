@@ -97,7 +97,7 @@ class _Operations:
         if rollup is None and (entry := _read_registered(system.get, new.rollup)) is not None:
             rollup = entry.rollup
         if rollup is None or new.seat >= len(rollup.executors):
-            raise Revert("NO_SEAT", "a seat of an external rollup", f"seat {new.seat} of rollup {new.rollup}")
+            raise Revert("UNKNOWN_SEAT", "a seat of an external rollup", f"seat {new.seat} of rollup {new.rollup}")
         if (owner := rollup.executors[new.seat].account or b"") != context.signer:
             raise Revert("NOT_ALLOWED", f"the seat's account 0x{owner.hex()}", f"0x{context.signer.hex()}")
         record_key = f"key/executor/{new.public_key.hex()}"

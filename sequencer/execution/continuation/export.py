@@ -9,7 +9,9 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from sequencer.execution.atomicity.directory import read_amended_genesis
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.genesis_state import make_initial_state
 from sequencer.execution.engine.snapshot import EngineSnapshot, read_snapshot
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.block import BlockHeader
@@ -65,12 +67,15 @@ class VerifiedExport:
     """The certified state of a network, including that of its external rollups."""
 
     genesis: Genesis
+    """It lists the rollups that had started, with the executors' keys of that time."""
     commitment: Commitment
     epoch_changes: tuple[EpochChange, ...]
     committee: Committee
     """The last committee, which follows the last of the epoch changes."""
     snapshot: EngineSnapshot
     external_states: States
+    restarted: tuple[str, ...] = ()
+    """The registered rollups that lack their executors' exports, and so return to their standard state (U2)."""
 
     @property
     def system(self) -> StateTree:
@@ -92,7 +97,8 @@ def make_export(
         LocalError: The executor has frozen its rollup, and so has no state to offer (A12).
     """
     snapshot, signed = engine.capture_snapshot(), None
-    for external in snapshot.external_states:
+    started = {each.id for each in engine.genesis.rollups}
+    for external in (each for each in snapshot.external_states if each.rollup in started):
         if external.state is None or executor is None:
             raise LocalError("this executor has frozen its rollup; export from another one", check="export.frozen")
         states = encode_states({external.rollup: dict(external.state.get_entries())})
@@ -138,10 +144,18 @@ def verify_exports(
     except StoreError as error:
         raise VerificationError(f"export: {error}", check="export.snapshot") from None
     external_states: States = {}
-    for rollup in genesis.rollups:
-        if rollup.kind is RollupKind.EXTERNAL:
+    assert snapshot.namespaces[0].state is not None
+    genesis, restarted = read_amended_genesis(snapshot.namespaces[0].state.get, genesis), []
+    for rollup in (each for each in genesis.rollups if each.kind is RollupKind.EXTERNAL):
+        try:
             external_states |= _read_external_state(rollup, exports, verifier)
-    return VerifiedExport(genesis, commitment, changes, follower.committee, snapshot, external_states)
+        except LocalError as error:
+            # Anyone can register a rollup, so its executors must not be able to prevent an upgrade.
+            if error.check != "export.executors" or not genesis.get_first_height(rollup.id):
+                raise
+            external_states[rollup.id] = dict(make_initial_state(genesis, rollup, dict(rollup.state)).get_entries())
+            restarted.append(rollup.name)
+    return VerifiedExport(genesis, commitment, changes, follower.committee, snapshot, external_states, tuple(restarted))
 
 
 def _read_external_state(rollup: Rollup, exports: Sequence[Export], verifier: Verifier) -> States:

@@ -4,6 +4,7 @@
     genesis.bin           the canonical encoding of the genesis
     state.bin             the state that the genesis inherits, if it continues another network
     member.json           the public keys of a node whose operator generated them before the genesis
+    seat.bin              the `SeatFile` of an executor whose key is not in the genesis
     chain_id              the network that the keys and data belong to, which exposes a replaced genesis
     keys/consensus.pem    signs proposals, votes and batches (validators only)
     keys/l1.pem           signs checkpoints for the L1 contract (validators only)
@@ -28,6 +29,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Annotated
+
+from msgspec import Meta
 
 from p2p.addresses import HostPort, compute_peer_id
 from p2p.errors import ConfigurationError
@@ -39,15 +43,19 @@ from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_confi
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import initialize_store
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
+from sequencer.protocol.chain.genesis import MAX_EXECUTORS, Genesis
 from sequencer.protocol.chain.inherited_state import MAX_EXPORT_BYTES, compute_state_hash
+from sequencer.protocol.codec import WireStruct, decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
-from sequencer.protocol.errors import LocalError
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.primitives import RollupId
 
 CHAIN_ID_FILE = "chain_id"
 GENESIS_FILE = "genesis.bin"
 STATE_FILE = "state.bin"
 MEMBER_FILE = "member.json"
+SEAT_FILE = "seat.bin"
 ACCOUNTS_FILE = "accounts.json"
 KEY_DIRECTORY = "keys"
 KEY_FILES = {
@@ -89,6 +97,21 @@ class NodeKeys:
         return bool(self.key_sets)
 
 
+class SeatFile(WireStruct, frozen=True):
+    """The seat of an executor that joins a running network. It lets the node start before its rollup has (A52)."""
+
+    rollup: RollupId
+    index: Annotated[int, Meta(ge=0, lt=MAX_EXECUTORS)]
+    listing: Listing | None
+    """None for a rollup of the genesis."""
+
+    def add_rollup(self, genesis: Genesis) -> Genesis:
+        """Return a genesis that lists the seat's rollup, although without the keys that were set later."""
+        if self.listing is None:
+            return genesis
+        return amend_genesis(genesis, (*list_entries(genesis.original), self.listing.to_entry(self.rollup)))
+
+
 @dataclass(frozen=True, slots=True)
 class Home:
     """The contents of a home directory."""
@@ -97,6 +120,7 @@ class Home:
     config: NodeConfig
     keys: NodeKeys
     genesis: Genesis
+    """In the home of an executor, it also lists that executor's rollup."""
     accounts: tuple[DevAccount, ...] | None
     """Development accounts, or None outside a devnet."""
     passphrase: bytes | None = field(default=None, repr=False)
@@ -112,11 +136,15 @@ def write_home(
     *,
     passphrase: bytes | None = None,
     inherited_state: bytes | None = None,
+    seat: SeatFile | None = None,
 ) -> None:
     """Create a home by `write_keys` and `complete_home`. Nothing is written if the settings are invalid."""
     role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
+    genesis = genesis if seat is None else seat.add_rollup(genesis)
     _render_checked(config, role, genesis, is_devnet=accounts is not None)
     write_keys(path, keys, passphrase)
+    if seat is not None:
+        Disk().replace(path / SEAT_FILE, encode(seat))
     complete_home(path, config, genesis, accounts, inherited_state)
 
 
@@ -187,6 +215,17 @@ def read_state_file(directory: Path, genesis: Genesis) -> bytes | None:
         problem = "the state that this genesis inherits is missing or altered; copy it from another node's home"
         raise HomeError(path, problem, "no_inherited_state")
     return data
+
+
+def read_seat_file(home: Path) -> SeatFile | None:
+    """Return the seat of an executor whose key is not in the genesis, or raise `HomeError` if the file is damaged."""
+    if not (home / SEAT_FILE).exists():
+        return None
+    try:
+        return decode(_read(home / SEAT_FILE), SeatFile, "seat")
+    except DecodeError as error:
+        remedy = "create a new home with `sequencer rollup set-executor`"
+        raise HomeError(home / SEAT_FILE, f"{error}; {remedy}", "bad_seat") from None
 
 
 def write_config(home: Path, config: NodeConfig) -> None:
@@ -306,6 +345,8 @@ def _load_config(home: Path, text: bytes) -> tuple[NodeConfig, Genesis]:
     if found != expected:
         problem = f"this is the genesis of another network ({found}); restore that of {expected} or create a new home"
         raise HomeError(home / GENESIS_FILE, problem, "foreign_genesis")
+    if (seat := read_seat_file(home)) is not None:
+        genesis = seat.add_rollup(genesis)
     return _parse_config(text, get_role(home), genesis, is_devnet=(home / ACCOUNTS_FILE).exists()), genesis
 
 

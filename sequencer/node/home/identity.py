@@ -10,7 +10,14 @@ from collections.abc import Sequence
 
 from p2p.network import LocalHost, NetworkConfig
 from sequencer.api.keys import KeyFileError
-from sequencer.node.home.home import KEY_DIRECTORY, Home, compute_peer_ids, get_key_path, get_p2p_addresses
+from sequencer.node.home.home import (
+    KEY_DIRECTORY,
+    Home,
+    compute_peer_ids,
+    get_key_path,
+    get_p2p_addresses,
+    read_seat_file,
+)
 from sequencer.node.home.peer_directory import PeerDirectory, get_peer_ids
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.crypto.signatures import Ed25519Signer
@@ -55,6 +62,8 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
         raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
     rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
     signer = Ed25519Signer(seed)
+    if (seat := read_seat_file(home.path)) is not None and seat.rollup == rollup.id:
+        return ExecutorIdentity(rollup.id, seat.index, signer)
     for index, executor in enumerate(rollup.executors):
         if executor.public_key == signer.public_key:
             return ExecutorIdentity(rollup.id, index, signer)

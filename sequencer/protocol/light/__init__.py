@@ -12,6 +12,7 @@ The genesis defines the committees of epochs 0 and 1. For later ones, pass a `Li
     data           The entries that a data rollup published at a height. These proofs are streamed, not files.
     state          The value of a state key, or a message in a rollup's outbox.
     solvency       An account's balances, and the total of all claims on an asset.
+    directory      The rollups and executors that have joined since the genesis.
     certificates   An attestation by the executors of an external rollup.
     evidence       A validator's misbehaviour.
     client         The light client, which follows committee changes.

@@ -58,7 +58,7 @@ def generate_continuation(
     known |= {owner.name.removesuffix(STAKE_SUFFIX): owner.address for owner in owners}
     if executor_configs is None:
         executor_configs = [
-            ExecutorConfig(rollup.name, each.name) for rollup in old.rollups for each in rollup.executors
+            ExecutorConfig(rollup.name, each.name) for rollup in old.original.rollups for each in rollup.executors
         ]
     executors = generate_executors(executor_configs, lambda _: secrets.token_bytes(32))
     validators = [describe_validator(name, None, each, known[name]) for name, each in zip(names, keys, strict=True)]
@@ -73,11 +73,13 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
     check_executor_rollups(members, [rollup.name for rollup in old.rollups if rollup.executors])
     sizes = dict(_parse_quota(entry, old) for entry in quotas)
     draft = replace(
-        old,
+        old.original,
         name=name or old.name,
         time_ms=max(time.time_ns() // 1_000_000, export.commitment.time_ms),
         validators=tuple(each.to_genesis() for each in members if isinstance(each, ValidatorMember)),
-        rollups=tuple(_update_rollup(each, members, sizes.get(each.name, each.state_quota)) for each in old.rollups),
+        rollups=tuple(
+            _update_rollup(old, each, members, sizes.get(each.name, each.state_quota)) for each in old.rollups
+        ),
         parameters=override_parameters(old.parameters, parameters),
     )
     state, system = encode_states(states), states[SYSTEM_NAMESPACE]
@@ -89,10 +91,12 @@ def assemble_continuation(continuation: Continuation, members: Sequence[Member])
     return NetworkSpec(genesis, (), (), inherited_state=state)
 
 
-def _update_rollup(rollup: Rollup, members: Sequence[Member], quota: int) -> Rollup:
+def _update_rollup(old: Genesis, rollup: Rollup, members: Sequence[Member], quota: int) -> Rollup:
     """Return the rollup with its new executors and quota, and with the installed version of its plug-in."""
     executors = list_genesis_executors(members, rollup.name)
     if rollup.executors and not executors:
+        if old.get_first_height(rollup.id):
+            return rollup  # The accounts of a registered rollup keep their seats.
         raise LocalError(f"the external rollup {rollup.name} needs at least one executor among the members")
     plugin = rollup.plugin and load_vm(rollup.vm).describe()
     return replace(rollup, executors=executors, plugin=plugin, state_quota=quota)

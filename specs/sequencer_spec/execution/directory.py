@@ -88,7 +88,7 @@ class Directory:
     def _set_executor(self, new: ExecutorKey, payer: Address, epoch: Epoch, system: Collection[str]) -> None:
         """A52."""
         seats = self.rollups[new.rollup].rollup.executors if new.rollup in self.rollups else ()
-        require(new.seat < len(seats), "NO_SEAT")
+        require(new.seat < len(seats), "UNKNOWN_SEAT")
         require(seats[new.seat].account == payer, "NOT_ALLOWED")
         founders = [each.public_key for rollup in self._genesis.rollups for each in rollup.executors]
         is_recorded = any(f"key/{role}/{new.public_key.hex()}" in system for role in ("executor", "consensus"))

@@ -3,10 +3,11 @@ import { toHex, type Hex } from "viem";
 import { buildBundle, type BundleRequest } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { bytes } from "./codec.js";
+import { hash } from "./crypto.js";
 import { DroppedError, ensure, NotFinalError, RpcError, SimulationError, TransportError } from "./errors.js";
 import { UnknownEpochError } from "./errors.js";
 import { getEvmRollup, type EvmBundle, type EvmLeg } from "./evm.js";
-import { decodeGenesis, type Genesis } from "./genesis.js";
+import { decodeDirectory, decodeGenesis, type Genesis } from "./genesis.js";
 import type { SignedBundle } from "./item.js";
 import { LightClient, type LightClientOptions } from "./light.js";
 import { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
@@ -16,6 +17,7 @@ const LIMIT_EXCEEDED = -32005;
 const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
 const REQUEST_TIMEOUT_MS = 15_000;
 const POLL_INTERVAL_MS = 100;
+const DIRECTORY_ATTEMPTS = 30;
 const MAX_BACKOFF_MS = 2000;
 const MAX_STATE_AGE_MS = 120_000;
 const EVM_VALID_SECONDS = 120n;
@@ -72,21 +74,45 @@ export class Client {
   /** `url` is the node's root, such as `http://127.0.0.1:8600`. */
   constructor(
     readonly url: string,
-    readonly genesis: Genesis,
+    genesis: Genesis,
     options: LightClientOptions = {},
   ) {
     this.light = new LightClient(genesis, options);
   }
 
+  /** The genesis, with the rollups that `syncRollups` has verified. */
+  get genesis(): Genesis {
+    return this.light.genesis;
+  }
+
   /** Fetches the genesis from the node. Without a `chainId` or `trust`, this trusts the node's genesis and history. */
   static async connect(url: string, { chainId, trust }: { chainId?: Hex; trust?: string } = {}): Promise<Client> {
-    const result = await post<{ genesis: Hex }>(url, "seq_genesis", {});
+    const result = await post<{ genesis: Hex; is_amended: boolean }>(url, "seq_genesis", {});
     const genesis = decodeGenesis(parseBytes(result.genesis, "genesis"));
     ensure(
       genesis.chainId === (chainId?.toLowerCase() ?? genesis.chainId),
       `the node is on the network ${genesis.chainId}`,
     );
-    return new Client(url, genesis, { trust, isExpiring: (chainId ?? trust) !== undefined });
+    const client = new Client(url, genesis, { trust, isExpiring: (chainId ?? trust) !== undefined });
+    if (result.is_amended) await client.syncRollups();
+    return client;
+  }
+
+  /** Verifies which rollups have started since the genesis, and adds them to `genesis` (A50). */
+  async syncRollups(): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      const { directory } = await this.request<{ directory: Hex }>("seq_getDirectory");
+      const data = parseBytes(directory, "directory");
+      if (data.length === 0) return;
+      const { value } = await this.getState({ rollup: "system", key: "directory" });
+      if (value === hash("DIRECTORY", data)) {
+        this.light.genesis = { ...this.genesis, rollups: decodeDirectory(data) };
+        return;
+      }
+      // A node executes a closing block before it has the certificate.
+      ensure(attempt < DIRECTORY_ATTEMPTS, "the directory is not the proven one");
+      await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
+    }
   }
 
   /** Follows the committee changes that the node knows. */

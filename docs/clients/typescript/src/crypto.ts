@@ -11,6 +11,7 @@ export const SIGNATURE_SCHEME = "ed25519-libsodium-1";
 const TAGS = {
   GENESIS: "ssq-gene",
   GENESIS_BLOCK: "ssq-gblk",
+  DIRECTORY: "ssq-dirs",
   BLOCK: "ssq-blck",
   BUNDLE: "ssq-bndl",
   LEG: "ssq-leg0",

@@ -171,6 +171,12 @@ export function decodeGenesis(data: Uint8Array): Genesis {
   };
 }
 
+const directory = c.list(c.struct({ rollup, fundedAddress: c.bytes(0, 20), firstHeight: c.u64 }), 256);
+
+/** Returns the rollups of an encoded directory (A50), without their initial states. Verify its hash first. */
+export const decodeDirectory = (data: Uint8Array): Rollup[] =>
+  c.deserialize(directory, data, "directory").map((entry) => entry.rollup);
+
 /** Returns the rollup with this name. The error for an unknown name refers to `path`. */
 export function getRollup({ rollups }: Genesis, name: string, path = "rollup"): Rollup {
   const found = rollups.find((candidate) => candidate.name === name);

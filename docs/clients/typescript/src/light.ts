@@ -88,7 +88,7 @@ export class LightClient {
   readonly #now: () => number;
 
   constructor(
-    readonly genesis: Genesis,
+    public genesis: Genesis,
     { trust, isExpiring = true, now = Date.now }: LightClientOptions = {},
   ) {
     [this.#isExpiring, this.#now] = [isExpiring && genesis.timeMs > DEVELOPMENT_TIME_MS, now];

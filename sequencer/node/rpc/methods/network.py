@@ -8,8 +8,12 @@ from sequencer.api import methods, openrpc, results
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import MAX_EVIDENCE_PER_QUERY, EvidenceParams, NoParams, SubscribeParams
 from sequencer.execution.atomicity.audit import Dispute
+from sequencer.execution.atomicity.directory import list_rollups, read_seat
+from sequencer.execution.staking import ledger
+from sequencer.execution.staking.committees import read_epoch_start
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.protocol.chain.directory import NO_KEY, list_entries
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence, encode_evidence
 from sequencer.protocol.chain.genesis import Genesis
@@ -20,6 +24,8 @@ from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.items.attestation import EXECUTOR_EPOCH, VerdictAttestation
 from sequencer.protocol.light import describe_evidence
 
+SEATS_PER_UNIT = 16
+"""The rollups and seats that one rate-limit unit lists."""
 DISCOVER_UNITS = 64
 """The rate-limit cost of the OpenRPC document, which is about one unit per KiB."""
 _JSON_BYTES_PER_PROOF_BYTE = 4
@@ -100,9 +106,28 @@ async def get_votes(call: CallContext, params: NoParams) -> list[results.ViewInf
 
 @handles(methods.ROLLUPS)
 async def get_rollups(call: CallContext, params: NoParams) -> list[results.RollupInfo]:
-    """Return the rollups from the genesis."""
+    """Return the rollups that have started."""
     rollups = call.backend.genesis.rollups
     return [results.RollupInfo(rollup.id, rollup.name, rollup.vm, rollup.kind) for rollup in rollups]
+
+
+@handles(methods.GET_DIRECTORY)
+async def get_directory(call: CallContext, params: NoParams) -> results.DirectoryResponse:
+    """Return the directory in force, and all rollups with their current and next keys."""
+    genesis, read = call.backend.genesis, call.backend.get_executed_state().get_system_value
+    epoch = ledger.read_amount(read, ledger.EPOCH_KEY)
+    rollups = []
+    for entry, has_started in list_rollups(read, genesis, epoch):
+        rollup, seats = entry.rollup, []
+        for index, seat in enumerate(rollup.executors):
+            keys = (None if key == NO_KEY else key for key in (seat.public_key, read_seat(read, rollup, index).newest))
+            seats.append(results.SeatInfo(seat.name, seat.account or seat.public_key, *keys))
+        fields = rollup.chain_id or None, entry.first_height if has_started else None, tuple(seats)
+        rollups.append(results.ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields))
+    call.charge(sum(1 + len(each.seats) for each in rollups) // SEATS_PER_UNIT)
+    end_ms = read_epoch_start(read, genesis, epoch).time_ms + genesis.parameters.epoch_ms
+    directory = encode(list_entries(genesis)) if genesis.directory_digest else b""
+    return results.DirectoryResponse(epoch, end_ms, directory, tuple(rollups))
 
 
 @handles(methods.GENESIS)
@@ -112,7 +137,7 @@ async def get_genesis(call: CallContext, params: NoParams) -> results.GenesisRes
     if 2 * len(data) > call.limits.max_response_bytes:
         message = f"the genesis is too large to send ({len(data)} bytes); copy the file instead"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
-    return results.GenesisResponse(call.backend.genesis.chain_id, data)
+    return results.GenesisResponse(call.backend.genesis.chain_id, data, bool(call.backend.genesis.directory_digest))
 
 
 @handles(methods.GET_EVIDENCE)

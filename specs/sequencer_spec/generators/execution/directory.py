@@ -210,7 +210,7 @@ def _(s: Scenario) -> None:
     set_executor(s, DELTA, 0, "fresh", "BAD_SIGNATURE", owner=ALICE)
     s.bundle(leg(0, op("set_executor", encode(ExecutorKey(DELTA, 0, bytes(32), bytes(64))))), expect="MALFORMED")
     for rollup, seat in ((DELTA, 3), (ALPHA, 0), (NEW, 0)):
-        set_executor(s, rollup, seat, "fresh", "NO:system:NO_SEAT@*")
+        set_executor(s, rollup, seat, "fresh", "NO:system:UNKNOWN_SEAT@*")
     set_executor(s, DELTA, 0, "fresh", "NO:system:NOT_ALLOWED@*", ALICE)
     set_executor(s, DELTA, 0, "fresh")
     for key in ("fresh", "delta-a", "zeta-a", "v0"):

@@ -1,0 +1,262 @@
+"""The `rollup` commands, with which a team adds its rollup and its executors to a running network."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+from typer import Argument, Option, Typer
+
+from sequencer.cli.bundle_trace import print_outcome
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, call_node
+from sequencer.cli.light import Trust, TrustedGenesis, format_time, make_client
+from sequencer.cli.members import FULL_NODE_RPC_PORT
+from sequencer.cli.output import print_diagnostic, print_json, print_line, print_result
+
+if TYPE_CHECKING:
+    from p2p.addresses import HostPort
+    from sequencer.api.results import ListedRollup
+    from sequencer.cli.wallet import Wallet
+    from sequencer.node.home.home import SeatFile
+    from sequencer.sdk.client import Client
+
+app = Typer(help="Register rollups and their executors.", no_args_is_help=True, rich_markup_mode=None)
+
+POLL_SECONDS = 0.25
+LONG_WAIT_MS = 60_000
+
+Name = Annotated[str, Argument(metavar="NAME", help="The rollup's name.")]
+WaitFlag = Annotated[bool, Option("--wait", help="Return only once the epoch has ended and the change is in force.")]
+
+
+@app.command()
+def register(
+    name: Name,
+    vm: Annotated[
+        str, Option("--vm", metavar="VM", help="data, transfer, key_value, amm, evm, client or an installed plug-in.")
+    ],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays the deposit, which is burned.")],
+    executors: Annotated[
+        int, Option(metavar="N", min=0, max=16, help="The number of seats that the payer owns.", show_default=False)
+    ] = 0,
+    seat: Annotated[
+        list[str] | None, Option(metavar="ACCOUNT", help="Add a seat that another account owns. Repeatable.")
+    ] = None,
+    state_quota: Annotated[
+        int | None, Option(metavar="BYTES", min=1, help="The state size of an embedded rollup (default 4 MiB).")
+    ] = None,
+    gas_per_second: Annotated[
+        int | None, Option(metavar="GAS", min=1, help="The gas rate of an Ethereum rollup (default 15000000).")
+    ] = None,
+    fund: Annotated[
+        str | None, Option(metavar="ADDRESS", help="The Ethereum address that gets all of the rollup's ether.")
+    ] = None,
+    recovery_address: Annotated[
+        str | None, Option(metavar="ADDRESS", help="L1 address that gets the rollup's deposits after a freeze.")
+    ] = None,
+    wait: WaitFlag = False,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Add a rollup to the network.
+
+    A rollup without seats is embedded and starts with the next epoch. One with seats starts with the first epoch in
+    which `set-executor` has given each of them a key. The VMs evm and client, and plug-ins, need seats.
+    """
+    from sequencer.cli.evm import parse_address
+    from sequencer.cli.stake import get_signer, send_operation
+    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
+    from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM
+    from sequencer.protocol.codec import convert
+    from sequencer.sdk.builder import BundleBuilder
+    from sequencer.testing.devnet.genesis.rollups import DEFAULT_GAS_PER_SECOND
+    from sequencer.vm.discovery import load_vm
+    from sequencer.vm.registry import BUILTIN_VMS
+
+    is_ethereum = vm in (EVM_VM, CLIENT_VM)
+    if is_ethereum and fund is None:
+        raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
+    if wait and (executors or seat):
+        raise CommandError("--wait: the rollup starts only once its seats have keys; pass --wait to `set-executor`")
+    draft = RollupRequest(
+        name,
+        vm,
+        plugin=None if vm in BUILTIN_VMS else load_vm(vm).describe(),
+        state_quota=state_quota or (0 if executors or seat or vm == DATA_VM else QUOTA_UNIT),
+        gas_per_second=gas_per_second or DEFAULT_GAS_PER_SECOND * is_ethereum,
+        funded_address=parse_address("--fund", fund) if fund else b"",
+        recovery_address=parse_address("--recovery-address", recovery_address) if recovery_address else b"",
+    )
+
+    async def send(wallet: Wallet) -> dict[str, object]:
+        from msgspec.structs import replace
+
+        client, payer = wallet.client, get_signer(wallet, key)
+        seats = (*[payer.address] * executors, *map(wallet.get_address, seat or ()))
+        request = convert(replace(draft, seats=seats), RollupRequest, "rollup")
+        result = await send_operation(client, BundleBuilder(client.genesis).add_rollup(payer, request), payer)
+        if result["status"] == "committed":
+            result["deposit"] = request.compute_deposit(client.genesis.parameters)
+            result |= await _report(client, name, None, wait)
+        return result
+
+    print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
+
+
+@app.command("set-executor")
+def set_executor(
+    name: Name,
+    home: Annotated[Path, Option(metavar="DIR", help="The executor's home. A new one is created with a new key.")],
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that owns the seat.")],
+    seat: Annotated[int, Option(metavar="N", min=0, max=15, help="The index of the seat.")] = 0,
+    listen: Annotated[
+        str, Option(metavar="HOST:PORT", help="The RPC address of a new home.")
+    ] = f"127.0.0.1:{FULL_NODE_RPC_PORT}",
+    wait: WaitFlag = False,
+    genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Create the home of an executor, and give its key a seat from the next epoch on.
+
+    This fills a vacant seat or replaces a key. The home follows the validators whose addresses the node knows. Start it
+    at once with `sequencer node run --home DIR`. If the command fails after it has created the home, run it again.
+    """
+    from sequencer.cli.stake import get_signer, send_operation
+    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.node.home.home import read_home
+    from sequencer.node.home.identity import find_executor_identity
+    from sequencer.protocol.chain.directory import make_executor_key
+    from sequencer.sdk.builder import BundleBuilder
+
+    async def send(wallet: Wallet) -> dict[str, object]:
+        client, owner = wallet.client, get_signer(wallet, key)
+        rollup = await _find_rollup(client, name)
+        if seat >= len(rollup.seats):
+            raise CommandError(f"--seat {seat}: {name} has {len(rollup.seats)} seats, which are numbered from 0")
+        if (account := rollup.seats[seat].account) != owner.address:
+            raise CommandError(f"--key {key}: seat {seat} of {name} belongs to the account 0x{account.hex()}")
+        if not home.exists() or not any(home.iterdir()):
+            await _create_home(wallet, home, name, seat, listen, genesis_file)
+        node = read_home(home, wallet.passphrase)
+        identity = find_executor_identity(node)
+        wanted = client.genesis.chain_id, rollup.id, seat
+        if identity is None or (node.genesis.chain_id, identity.rollup, identity.index) != wanted:
+            raise CommandError(f"--home {home}: is not the home of seat {seat} of {name}; pass a new directory")
+        new = make_executor_key(client.genesis.chain_id, owner.address, rollup.id, seat, identity.signer)
+        result: dict[str, object] = {"status": "committed"}
+        if rollup.seats[seat].next_public_key != new.public_key:
+            result = await send_operation(client, BundleBuilder(client.genesis).add_executor_key(owner, new), owner)
+        if result["status"] == "committed":
+            result |= await _report(client, name, seat, wait)
+        return result | {"home": str(home), "public_key": f"0x{new.public_key.hex()}"}
+
+    print_outcome(run_with_wallet(url, [key], passphrase_file, send, make_client(url, genesis_file, trust)), as_json)
+
+
+async def _create_home(
+    wallet: Wallet, home: Path, name: str, seat: int, listen: str, genesis_file: Path | None
+) -> None:
+    import secrets
+
+    from p2p.addresses import HostPort
+    from sequencer.node.home.config import NodeConfig
+    from sequencer.node.home.config_file import override
+    from sequencer.node.home.home import NodeKeys, read_state_file, write_home
+
+    genesis, seat_file = wallet.client.genesis.original, await _prove_seat(wallet.client, name, seat)
+    if genesis.predecessor is not None and genesis_file is None:
+        raise CommandError("this network continues another one; pass the --genesis beside which its state.bin lies")
+    try:
+        address = HostPort.parse(listen)
+    except ValueError as error:
+        raise CommandError(f"--listen: {error}") from None
+    settings = {"executor.rollup": name, "rpc.listen": address, **await _list_peers(wallet.client)}
+    config = override(NodeConfig(f"{name[:25]}-{seat:x}-{secrets.token_hex(2)}"), settings)
+    keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
+    state = None if genesis_file is None else read_state_file(genesis_file.parent, genesis)
+    write_home(home, config, keys, genesis, passphrase=wallet.passphrase, inherited_state=state, seat=seat_file)
+
+
+async def _prove_seat(client: Client, name: str, seat: int) -> SeatFile:
+    """Return a seat with the proven listing of its rollup, so that the node cannot choose the VM or its first state."""
+    from sequencer.node.home.home import SeatFile
+
+    for rollup in client.genesis.original.rollups:
+        if rollup.name == name:
+            return SeatFile(rollup.id, seat, None)
+    rollup_id, listing = await client.prove_listing(name)
+    return SeatFile(rollup_id, seat, listing)
+
+
+async def _list_peers(client: Client) -> dict[str, dict[str, HostPort]]:
+    """Return the settings with which a node follows the current validators."""
+    from p2p.addresses import HostPort, parse_address
+    from sequencer.api import methods
+
+    founders = {each.open: each.name for each in client.genesis.validators}
+    peers, seeds = dict[str, HostPort](), dict[str, HostPort]()
+    for validator in (await client.request(methods.VALIDATORS, methods.EpochParams())).validators:
+        peer_id, address = validator.open.peer_id, validator.open.address
+        if address is not None:
+            (peers if peer_id in founders else seeds)[founders.get(peer_id, peer_id)] = HostPort(
+                *parse_address(address)
+            )
+    if not peers and not seeds:
+        raise CommandError("--rpc: this node knows no validator's address; pass the URL of a validator")
+    return {"p2p.peers": peers, "p2p.seeds": seeds}
+
+
+async def _find_rollup(client: Client, name: str) -> ListedRollup:
+    rollups = {each.name: each for each in (await client.get_directory()).rollups}
+    if name not in rollups:
+        raise CommandError(f"no rollup is called {name!r}; register it, or choose from {', '.join(rollups)}")
+    return rollups[name]
+
+
+async def _report(client: Client, name: str, seat: int | None, wait: bool) -> dict[str, object]:
+    """Describe a rollup after a change, and wait for the end of the epoch if asked to."""
+    import trio
+
+    from sequencer.sdk.epoch_sync import get_time_ms
+
+    rollup, directory = await _find_rollup(client, name), await client.get_directory()
+    is_waiting = rollup.first_height is None if seat is None else _is_changing(rollup, seat)
+    vacant = [index for index, each in enumerate(rollup.seats) if each.next_public_key is None]
+    if is_waiting and client.genesis.is_development and directory.epoch_end_ms - get_time_ms() > LONG_WAIT_MS:
+        print_diagnostic("this devnet's epochs are long; start one with --epoch-seconds 5 to register without waiting")
+    while wait and is_waiting and (await client.get_directory()).epoch == directory.epoch:
+        await trio.sleep(POLL_SECONDS)
+    result: dict[str, object] = {"rollup": name, "rollup_id": rollup.id}
+    result |= {"evm_chain_id": rollup.evm_chain_id} if rollup.evm_chain_id else {}
+    if vacant:
+        return result | {"vacant_seats": vacant}
+    return result | {"in_force": format_time(directory.epoch_end_ms) if is_waiting and not wait else "now"}
+
+
+def _is_changing(rollup: ListedRollup, seat: int) -> bool:
+    return rollup.seats[seat].public_key != rollup.seats[seat].next_public_key
+
+
+@app.command("list")
+def list_rollups(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
+    """List the rollups and their seats, including the changes that wait for the end of the epoch."""
+    response = call_node(url, "seq_getDirectory", {})
+    if as_json:
+        print_json(response)
+        return
+    for rollup in response["rollups"]:
+        print_line(rollup.pop("name"), "bold cyan")
+        seats = {f"seat {index}": _describe_seat(seat) for index, seat in enumerate(rollup.pop("seats"))}
+        rollup["first_height"] = "not started" if rollup["first_height"] is None else rollup["first_height"]
+        print_result({name: value for name, value in rollup.items() if value is not None} | seats, indent="  ")
+    print_line(f"Epoch {response['epoch']} ends at {format_time(response['epoch_end_ms'])}")
+
+
+def _describe_seat(seat: dict[str, Any]) -> str:
+    change = "" if seat["next_public_key"] == seat["public_key"] else f", next key {seat['next_public_key']}"
+    return f"account {seat['account']}, key {seat['public_key'] or 'none'}{change}"

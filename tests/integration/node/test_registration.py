@@ -1,0 +1,141 @@
+"""Rollups register and executors change their keys on a running network (A50-A53)."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from msgspec import structs
+
+from sequencer.api import methods
+from sequencer.cli.main import main
+from sequencer.execution.continuation.export import verify_exports
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.exporter import export_home
+from sequencer.node.home.home import read_home
+from sequencer.protocol.chain.directory import RollupRequest, decode_directory
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.light import VerifiedAbsence, VerifiedCertificate, VerifiedReceipt
+from sequencer.sdk import directory
+from sequencer.sdk.builder import Account, BundleBuilder, operation
+from sequencer.sdk.client import Client
+from sequencer.testing.devnet.continuation import Continuation, generate_continuation
+from tests.support.node_cluster import NodeCluster
+
+EPOCH_MS = 1_000
+
+
+async def wait_for_rollup(client: Client, name: str) -> None:
+    while name not in [each.name for each in (await client.sync_rollups()).rollups]:
+        await trio.sleep(0.05)
+
+
+async def move_gold(client: Client, alice: Account, source: str, target: str, amount: int) -> VerifiedReceipt:
+    """Retry while the rollup's executor is still catching up."""
+    while True:
+        builder = BundleBuilder(client.genesis).add_leg(source, alice, [operation("burn", "gold", amount)])
+        builder.add_leg(target, alice, [operation("mint", "gold", alice.address, amount)])
+        receipt = await client.transact(builder, alice, seconds=90)
+        if not receipt.reason.startswith(("TIMEOUT", "SUSPENDED")):
+            return receipt
+
+
+async def test_A50_client_refuses_a_directory_that_is_not_the_proven_one(
+    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS)
+    await cluster.start()
+    with trio.fail_after(90):
+        async with cluster.nodes["val0"].client as client, cluster.nodes["val0"].client as deceived:
+            await client.register_rollup(cluster.accounts["alice"], RollupRequest("news", "data"))
+            await wait_for_rollup(client, "news")
+            honest = deceived.request
+
+            async def forge(method: Any, params: Any) -> Any:
+                response = await honest(method, params)
+                if method is not methods.GET_DIRECTORY:
+                    return response
+                *others, last = decode_directory(response.directory)
+                renamed = structs.replace(last, rollup=structs.replace(last.rollup, name="fake"))
+                return structs.replace(response, directory=encode((*others, renamed)))
+
+            monkeypatch.setattr(deceived, "request", forge)
+            monkeypatch.setattr(directory, "MAX_ATTEMPTS", 2)
+            with pytest.raises(VerificationError) as caught:
+                await deceived.sync_rollups()
+            assert caught.value.check == "directory.hash"
+            assert deceived.genesis.rollups == cluster.genesis.rollups
+    await cluster.kill()
+
+
+@pytest.mark.slow
+async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continuation(
+    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, is_development=True)
+    alice = cluster.accounts["alice"]
+    await cluster.start()
+
+    async def run(*arguments: str) -> Any:
+        addresses = cluster.nodes["val0"].addresses
+        assert addresses is not None
+        assert await trio.to_thread.run_sync(partial(main, [*arguments, "--rpc", addresses.rpc, "--json"])) == 0
+        return json.loads(capsys.readouterr().out.splitlines()[-1])
+
+    async def add_executor(name: str) -> None:
+        options = "--home", str(cluster.get_home(name)), "--listen", "127.0.0.1:0", "--key", "bob", "--wait"
+        assert (await run("rollup", "set-executor", "ledger", *options))["in_force"] == "now"
+        await cluster.start(name)
+
+    with trio.fail_after(240):
+        await run("rollup", "register", "news", "--vm", "data", "--key", "alice")
+        await run("rollup", "register", "notes", "--vm", "key_value", "--key", "alice")
+        result = await run("rollup", "register", "ledger", "--vm", "transfer", "--seat", "bob", "--key", "alice")
+        assert result["vacant_seats"] == [0]
+        await add_executor("first")
+        async with cluster.nodes["val0"].client as client:
+            await wait_for_rollup(client, "ledger")
+            receipt = await move_gold(client, alice, "alpha", "ledger", 7)
+            assert receipt.status is Status.COMMIT
+            verdict = {"rollup": "ledger", "id": receipt.bundle_id}
+            assert isinstance(await client.get_proof_file("verdict", **verdict), VerifiedCertificate)
+            assert isinstance(await client.get_proof_file("list", rollup="news"), VerifiedAbsence)
+
+            await cluster.kill("first")
+            await add_executor("second")
+            assert (await move_gold(client, alice, "ledger", "alpha", 3)).status is Status.COMMIT
+            with pytest.raises(VerificationError) as caught:
+                await client.get_proof_file("verdict", **verdict)
+            assert caught.value.check == "certificate.signatures[0]"
+
+        await cluster.kill("val0")
+        await cluster.start("val0")
+        async with cluster.nodes["val0"].client as client:
+            await client.fetch_genesis()
+            builder = BundleBuilder(client.genesis).add_leg("notes", alice, [operation("set", "kv/a", 1)])
+            receipt = await client.transact(builder, alice, seconds=90)
+            assert (receipt.status, len((await run("rollup", "list"))["rollups"])) == (Status.COMMIT, 5)
+        await cluster.wait_for_height(receipt.certified_height + 20, "second")
+    await cluster.kill("val0", "second")
+
+    export = export_home(read_home(cluster.get_home("second")))
+    for exports, restarted, gold in (
+        ([export], (), 4),
+        ([structs.replace(export, executor_state=None)], ("ledger",), None),
+    ):
+        verified = verify_exports(exports, cluster.genesis, None, verify_ed25519)
+        network = generate_continuation(Continuation(verified), ["val0"], None)
+        network.genesis.verify()
+        ledger = network.genesis.get_rollup_by_name("ledger")
+        engine = ExecutionEngine(network.genesis, frozenset({ledger.id}), inherited_state=network.inherited_state)
+        assert verified.restarted == restarted
+        assert engine.get_state_value(ledger.id, make_balance_key("gold", alice.address)) == gold
+        assert engine.get_state_value(network.genesis.get_rollup_by_name("notes").id, "kv/a") == 1
