@@ -111,7 +111,11 @@ def read_exports(
     if (height := exports[0].header.height) < certified_height:
         problem = f"the export is of height {height}, but {predecessor} has a certificate for {certified_height}"
         raise VerificationError(f"{problem}; use that node's export, or transactions are lost", check="export.stale")
-    return verify_exports(exports, genesis, trusted, verify_ed25519)
+    verified = verify_exports(exports, genesis, trusted, verify_ed25519)
+    for name in verified.restarted:
+        remedy = "pass the exports of a majority of its executors to keep it"
+        print_diagnostic(f"warning: the registered rollup {name} loses its state in the continuation; {remedy}")
+    return verified
 
 
 def _read_predecessor(

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from sequencer.protocol.light import ForkError, LightClient
     from sequencer.sdk.client import Client
 
+DIRECTORY_FILE = "rollups"
+
 TrustedGenesis = Annotated[
     Path | None, Option("--genesis", metavar="FILE", help="Verify against this genesis instead of the node's.")
 ]

@@ -229,7 +229,7 @@ async def _report(client: Client, name: str, seat: int | None, wait: bool) -> di
     vacant = [index for index, each in enumerate(rollup.seats) if each.next_public_key is None]
     if is_waiting and client.genesis.is_development and directory.epoch_end_ms - get_time_ms() > LONG_WAIT_MS:
         print_diagnostic("this devnet's epochs are long; start one with --epoch-seconds 5 to register without waiting")
-    while wait and is_waiting and (await client.get_directory()).epoch == directory.epoch:
+    while wait and is_waiting and (await client.get_directory()).epoch == directory.epoch:  # noqa: ASYNC110
         await trio.sleep(POLL_SECONDS)
     result: dict[str, object] = {"rollup": name, "rollup_id": rollup.id}
     result |= {"evm_chain_id": rollup.evm_chain_id} if rollup.evm_chain_id else {}

@@ -135,6 +135,8 @@ class FinalityVerifier:
     def _verify_data(self, message: BlockMessage) -> tuple[Publication, ...]:
         if self.namespace not in self._genesis.item_rules.data_rollups:
             return ()
+        if message.commitment.height < self._genesis.get_first_height(self.namespace):
+            return ()
         if message.data is None:
             raise VerificationError(f"data: is missing at height {message.commitment.height}", check="data")
         return verify_data(message.data, self.namespace, message.commitment)

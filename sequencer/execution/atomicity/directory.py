@@ -143,9 +143,11 @@ def record_directory(system: Journal, genesis: Genesis, closing: BlockHeader) ->
         return
     directory = []
     for entry, has_started in list_rollups(system.get, genesis, closing.epoch + 1):
+        # mutant: rollup_starts_with_vacant_seat
+        is_staffed = all(each.public_key != NO_KEY for each in entry.rollup.executors)
         if has_started:
             directory.append(entry)
-        elif all(each.public_key != NO_KEY for each in entry.rollup.executors):
+        elif is_staffed:
             system.set(make_start_key(entry.rollup.id), closing.height + 1)
             directory.append(structs.replace(entry, first_height=closing.height + 1))
     system.set(DIRECTORY_KEY, hash_directory(encode(directory)))

@@ -117,6 +117,7 @@ def verify_exports(
         VerificationError: An export is not certified by the network of `genesis`, or its history omits `trust`.
         LocalError: The exports are of different blocks, or some executors' exports are missing.
     """
+    genesis = genesis.original
     if heights := {each.header.height for each in exports if each.header.height != exports[0].header.height}:
         lowest = min(*heights, exports[0].header.height)
         remedy = f"export all of them with --height {lowest}, or let the others catch up first"

@@ -486,6 +486,8 @@ class ExecutionEngine(ExecutedState):
         The message may have been delivered since. The result is None if no retained height contains it.
         """
         for version in self._history.iterate_back(max_height):
+            if version.header.height < self.genesis.get_first_height(source):
+                break
             root = version.get_committed_entry(source).outbox_root
             delivery = self.outboxes.prove_against_root(source, message_id, version.header.height, root)
             if delivery is not None:

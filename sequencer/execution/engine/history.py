@@ -79,7 +79,10 @@ class StateVersion:
 
     def get_committed_entry(self, namespace: RollupId) -> ExecutionEntry:
         """Return the namespace's entry under `exec_root`. For an external rollup, it has the last certified roots."""
-        return next(entry for entry in self.entries if entry.namespace == namespace)
+        for entry in self.entries:
+            if entry.namespace == namespace:
+                return entry
+        raise HeightNotRetainedError(f"rollup {namespace} had not started at height {self.header.height}")
 
 
 class StateReading(NamedTuple):
@@ -128,7 +131,8 @@ class VersionHistory:
 
     def _get_retained_bytes(self) -> int:
         oldest, latest = self._versions[0].states, self.latest.states
-        return sum([state.replaced_bytes - oldest[namespace].replaced_bytes for namespace, state in latest.items()])
+        before = sum([state.replaced_bytes for namespace, state in oldest.items() if namespace in latest])
+        return sum([state.replaced_bytes for state in latest.values()]) - before
 
     def get(self, height: Height) -> StateVersion:
         oldest, newest = self._versions[0].header.height, self.latest.header.height

@@ -103,7 +103,8 @@ class BlockFeed:
             return None
         throttle.charge(READ_ITEM_UNITS * len(records[0].block.results))
         message = make_block_message(records[0], namespace)
-        if namespace in self._backend.genesis.item_rules.data_rollups:
+        genesis = self._backend.genesis
+        if namespace in genesis.item_rules.data_rollups and height >= genesis.get_first_height(namespace):
             message = replace(message, data=await self._prove_data(throttle, records[0].block, namespace))
         return encode(message)
 

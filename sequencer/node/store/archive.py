@@ -173,11 +173,11 @@ class Archive:
                 self._backlog.popleft()
 
     def _write(self, previous: ExecutedStates | None, states: ExecutedStates) -> None:
-        height = states.commitment.height
+        height, before = states.commitment.height, previous.states if previous else {}
         changes = (
             (namespace, key, height, None if value is None else _encode(value))
             for namespace, state in states.states.items()
-            for key, value in iterate_changes(previous.states[namespace] if previous else StateTree(), state)
+            for key, value in iterate_changes(before.get(namespace, StateTree()), state)
         )
         self._insert("entries", changes)
         unresolved = (each for each in states.entries if each.resolved_height < height)

@@ -23,12 +23,20 @@ MIX = Mix(bundles=40, invalid=10, aborting=8, hot=10, payments=4)
 """The share of aborting legs is low because one such leg aborts its whole bundle."""
 EXTERNAL_ROLLUP: RollupId = 4
 """The external rollup with three executors, which are the ones that may be Byzantine."""
+REKEYED_ROLLUP: RollupId = 5
+"""The external rollup whose only executor is replaced in a run with epochs."""
 DATA_ROLLUP: RollupId = 6
 ROLLUPS = ((1, "alpha", "transfer", 0), (2, "beta", "amm", 0), (3, "gamma", "key_value", 0))
 """The id, name, VM and number of executors of the rollups in every run."""
-EXTRA_ROLLUPS = ((EXTERNAL_ROLLUP, "delta", "transfer", 3), (5, "epsilon", "amm", 1), (DATA_ROLLUP, "feed", DATA_VM, 0))
+EXTRA_ROLLUPS = (
+    (EXTERNAL_ROLLUP, "delta", "transfer", 3),
+    (REKEYED_ROLLUP, "epsilon", "amm", 1),
+    (DATA_ROLLUP, "feed", DATA_VM, 0),
+)
 """The rollups that a run with external rollups adds."""
 EXECUTOR_COUNT = sum(executors for *_, executors in EXTRA_ROLLUPS)
+NEWCOMER_COUNT = 2
+"""The executors that join a run with external rollups and epochs."""
 
 
 class GenesisAllocation:
@@ -44,7 +52,7 @@ class GenesisAllocation:
 
     def _make_rollup(self, scheme: SimulatedScheme, rollup: RollupId, name: str, vm: str, executors: int) -> Rollup:
         names = (f"{name}-{index}" for index in range(executors))
-        members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key) for each in names)
+        members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key, self.accounts[0]) for each in names)
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         return Rollup(rollup, name, vm, kind, tuple(sorted(self._make_state(vm))), members)
 

@@ -12,7 +12,7 @@ from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum import native
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
-from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT
+from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT, NEWCOMER_COUNT
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
@@ -183,7 +183,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         for fault in self.plan or ():
             size = (
                 self.count_nodes(2)
-                + (EXECUTOR_COUNT + len(EXTERNAL_EVM_ROLLUPS)) * CATALOGUE[fault.kind].targets_executors
+                + (EXECUTOR_COUNT + NEWCOMER_COUNT + len(EXTERNAL_EVM_ROLLUPS))
+                * CATALOGUE[fault.kind].targets_executors
             )
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:
                 raise LocalError(f"plan: {fault.kind} {fault.number} targets node {node} of 0..{size - 1}")

@@ -58,6 +58,7 @@ from sequencer.testing.simulation.evm.checkers import EvmBlockChecker, EvmChecke
 from sequencer.testing.simulation.evm.clients import EvmClients
 from sequencer.testing.simulation.evm.wrappers import WrapperClients
 from sequencer.testing.simulation.executors.cluster import ExecutorCluster
+from sequencer.testing.simulation.executors.registration import ROLLUP_DEPOSIT, RollupTeam, list_newcomers
 from sequencer.testing.simulation.executors.workload import NetworkWorkload
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.injector import FaultInjector
@@ -188,7 +189,8 @@ class Simulation:
             self.observers.add(self.adversary)
         self._attach_checkers(scheme, allocation)
         profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
-        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
+        newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
+        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers + len(newcomers))
         environment = Environment(
             self.scheduler,
             str(seed),
@@ -205,7 +207,11 @@ class Simulation:
         """The validators of the genesis, followed by the full nodes that can become validators."""
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """Those of them that are not Byzantine."""
-        self.executors = ExecutorCluster(environment, scheme, self.history, self.reference, self.clients, self.recorder)
+        self.executors = ExecutorCluster(
+            environment, scheme, self.history, self.reference, self.clients, self.recorder, newcomers
+        )
+        rng = random.Random(f"{seed}/team")
+        self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
         if self._has_external:
             self.observers.add(self.executors.checker)
             self.observers.add(self.executors.recovery)
@@ -280,7 +286,7 @@ class Simulation:
             OrderChecker(history),
             PrefixChecker(history, size),
             assets,
-            WaitChecker(history, self._check_item),
+            WaitChecker(history, self._check_item, reference),
             *self._make_execution_observers(),
             self.staking,
             self.commitments,
@@ -353,6 +359,7 @@ class Simulation:
             self.wrappers.start(self.nodes)
         if self._has_epochs:
             self.operators.start(self.roles)
+            self.team.start(self.nodes)
         if self.genesis.l1 is not None:
             self.l1.start(self.nodes, self.roles.byzantine | self.roles.unreliable)
         self.executors.recovery.start(self.correct)
@@ -419,7 +426,7 @@ class Simulation:
             state_sync=sum(node.snapshots_installed for node in self.correct),
             pruned=sum(node.blocks_pruned for node in self.correct),
         )
-        rare += self.staking.count_changes() + self.l1.fired + self.inbox.counts
+        rare += self.staking.count_changes() + self.team.count_changes() + self.l1.fired + self.inbox.counts
         return dict(sorted((self.injector.fired + self.adversary.fired + self.executors.fired + rare).items()))
 
     def _make_result(self) -> SeedResult:
@@ -475,6 +482,7 @@ def make_genesis(
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
+        parameters = replace(parameters, rollup_deposit=ROLLUP_DEPOSIT)
         min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)
         parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups

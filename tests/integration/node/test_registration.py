@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,7 +35,7 @@ EPOCH_MS = 1_000
 
 
 async def wait_for_rollup(client: Client, name: str) -> None:
-    while name not in [each.name for each in (await client.sync_rollups()).rollups]:
+    while name not in [each.name for each in (await client.sync_rollups()).rollups]:  # noqa: ASYNC110
         await trio.sleep(0.05)
 
 
@@ -108,6 +109,12 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
             verdict = {"rollup": "ledger", "id": receipt.bundle_id}
             assert isinstance(await client.get_proof_file("verdict", **verdict), VerifiedCertificate)
             assert isinstance(await client.get_proof_file("list", rollup="news"), VerifiedAbsence)
+            await client.transact(BundleBuilder(client.genesis).add_data("news", alice, [b"hello"]), alice, seconds=90)
+            async with aclosing(client.follow_data("news", 1)) as blocks:
+                async for block in blocks:
+                    if block.publications:
+                        break
+            assert block.publications[0].entries == (b"hello",)
 
             await cluster.kill("first")
             await add_executor("second")

@@ -10,12 +10,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from itertools import count
 from typing import TYPE_CHECKING
 
 from sequencer.execution.staking.ledger import read_amount, read_stake
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.directory import Listing, make_listing_key
+from sequencer.protocol.codec import decode
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -59,6 +62,13 @@ class ExecutionChecker(Observer):
             self._history.report("A8", height, node.index, "results differ from another node's")
         if first is block:
             self._check_first(block)
+        engine = None if node.replica is None else node.replica.engine
+        if (
+            engine
+            and engine.height == self._height
+            and engine.genesis.directory_digest != self._reference.directory.digest
+        ):
+            self._history.report("A50", height, node.index, "the directory differs from the reference interpreter's")
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
         executed = self._executed.get(header.height)
@@ -121,7 +131,7 @@ class ExecutionChecker(Observer):
                 self._compare_states(node.index, engine)
 
     def _compare_states(self, node: int, engine: ExecutionEngine) -> None:
-        for rollup in sorted(self._history.genesis.item_rules.embedded_rollups):
+        for rollup in sorted(self._reference.network.item_rules.embedded_rollups):
             for key, value in self._reference.get_state(rollup, None).items():
                 if engine.get_state_value(rollup, key) != value:
                     self._history.report("A11", engine.height, node, f"{key} of rollup {rollup} differs")
@@ -191,6 +201,11 @@ class AtomicityChecker(Observer):
         stakes = (read_stake(read, account) for account in accounts)
         fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
         fee_total += sum(each.amount - each.reward for each in slashings)
+        genesis = self._history.genesis
+        for rollup in count(genesis.rollups[-1].id + 1):
+            if not isinstance(listing := read(make_listing_key(rollup)), bytes):
+                break
+            fee_total += decode(listing, Listing, "listing").request.compute_deposit(genesis.parameters)
         if fee_total + sum(self._fees.values()) != self._initial_fee_total:
             self._history.report_shared("A17", engine.height, "fee balances, stakes and burned fees do not add up")
 

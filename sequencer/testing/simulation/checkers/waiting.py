@@ -16,12 +16,10 @@ from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
-from sequencer.testing.simulation.reference import translate
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.entry import Access
-from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.types import bundle as spec_bundle
-from sequencer_spec.types import genesis as spec_genesis
 
 
 class _Wait(NamedTuple):
@@ -33,10 +31,12 @@ class _Wait(NamedTuple):
 class WaitChecker(LogObserver):
     """Traces every pending item back to an undecided bundle on an external rollup, which has a deadline."""
 
-    def __init__(self, history: RunHistory, check: Callable[[bytes], CheckedItem]) -> None:
+    def __init__(
+        self, history: RunHistory, check: Callable[[bytes], CheckedItem], reference: ReferenceInterpreter
+    ) -> None:
         super().__init__(history, check)
         genesis = history.genesis
-        self._rollups = RollupTable.from_genesis(translate(genesis, spec_genesis.Genesis))
+        self._reference = reference
         self._max_blocked = max(genesis.parameters.max_blocking_heights, genesis.item_rules.min_decide_within)
         self._waits: dict[Digest, _Wait] = {}
         self._undecided: set[Digest] = set()
@@ -57,7 +57,7 @@ class WaitChecker(LogObserver):
     def _add(self, item: Bundle | CrossRollupMessage) -> None:
         causes: set[Digest] = set()
         if isinstance(item, Bundle):
-            access, deps = read_access(translate(item, spec_bundle.Bundle), self._rollups), item.deps
+            access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps
             if item.decide_within:
                 causes.add(item.id)
                 self._deadlines[item.id] = self._height + item.decide_within

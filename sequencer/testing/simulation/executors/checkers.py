@@ -47,9 +47,9 @@ class ExecutorChecker(Observer):
         self._history = history
         self._reference = reference
         self._bundles = clients.bundles
-        self._sets = history.genesis.item_rules.executor_sets
+        sets = history.genesis.item_rules.executor_sets
         forgers = Counter(node.identity.rollup for node in executors if node.forges)
-        self._compromised = {rollup for rollup, count in forgers.items() if count >= self._sets[rollup].threshold}
+        self._compromised = {rollup for rollup, count in forgers.items() if count >= sets[rollup].threshold}
         self._markers: set[tuple[RollupId, str]] = set()
         self._expected: dict[Height, _Expected] = {}
         self.counts: Counter[str] = Counter()
@@ -75,12 +75,15 @@ class ExecutorChecker(Observer):
         self.counts["rollups_frozen"] = len(reference.frozen)
         if any(rollup not in self._compromised for _, rollup in reference.false_verdicts):
             self._history.report_shared("A9", height, "an honest majority certified a false verdict")
-        states = {rollup: reference.get_state(rollup, None) for rollup in self._sets if rollup not in reference.frozen}
+        live = reference.network.item_rules.executor_sets.keys() - reference.frozen.keys()
+        states = {rollup: reference.get_state(rollup, None) for rollup in live}
         self._expected[height] = _Expected(block, states, frozenset(self._markers))
 
     def _check_state(self, node: Executor, expected: _Expected) -> None:
         height, rollup, report = expected.block.header.height, node.identity.rollup, self._history.report
         if node.replica is None or node.replica.engine.height != height:
+            return
+        if rollup not in node.replica.engine.genesis.item_rules.executor_sets:
             return
         if node.replica.engine.is_frozen(rollup):
             if rollup not in self._compromised:
@@ -167,8 +170,10 @@ class RecoveryChecker(Observer):
 
     def _find_live(self) -> list[RollupId]:
         """Return the rollups whose honest executors can form a certificate."""
-        able = Counter(node.identity.rollup for node in self._honest if self._can_sync(node))
-        sets = self._history.genesis.item_rules.executor_sets
+        sets = self._reference.network.item_rules.executor_sets
+        keys = {key for executors in sets.values() for key in executors.public_keys}
+        seated = (node for node in self._honest if node.identity.signer.public_key in keys)
+        able = Counter(node.identity.rollup for node in seated if self._can_sync(node))
         return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold]
 
     def _find_probed(self) -> list[RollupId]:
@@ -190,7 +195,7 @@ class RecoveryChecker(Observer):
         self._scheduler.call_after(RETRY_US, self._probe)
 
     def _make_probe(self, rollup: RollupId) -> Bundle:
-        genesis, payer = self._history.genesis, self._workload.accounts[rollup]
+        genesis, payer = self._history.genesis, self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
         sequence = self._reference.sequences.get((payer, PROBE_CHANNEL), 0)
         key, within = f"kv/probe/{rollup}.{sequence}", 2 * genesis.item_rules.min_decide_within
         legs = tuple(make_marked_leg(each, payer, key) for each in (genesis.rollups[0].id, rollup))

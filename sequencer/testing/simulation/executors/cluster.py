@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
 
 from sequencer.replica.attestation.attester import ExecutorIdentity
@@ -30,7 +31,7 @@ def draw_executor_behaviour(seed: str) -> str:
 
 
 class ExecutorCluster:
-    """One node for each executor in the genesis, numbered after the validators."""
+    """One node for each executor in the genesis and each one that joins later, numbered after the validators."""
 
     def __init__(
         self,
@@ -40,11 +41,12 @@ class ExecutorCluster:
         reference: ReferenceInterpreter,
         clients: Clients,
         recorder: Recorder,
+        newcomers: Sequence[ExecutorIdentity] = (),
     ) -> None:
         self._behaviour = draw_executor_behaviour(environment.seed)
         self.nodes: list[Executor] = []
         observers = Observers()
-        self._add_nodes(replace(environment, observer=observers), scheme, history)
+        self._add_nodes(replace(environment, observer=observers), scheme, history, newcomers)
         self.checker = ExecutorChecker(history, reference, clients, self.nodes)
         self.recovery = RecoveryChecker(
             history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts
@@ -52,7 +54,13 @@ class ExecutorCluster:
         for observer in (recorder, NodeHealthChecker(history), self.checker):
             observers.add(observer)
 
-    def _add_nodes(self, environment: Environment, scheme: SimulatedScheme, history: RunHistory) -> None:
+    def _add_nodes(
+        self,
+        environment: Environment,
+        scheme: SimulatedScheme,
+        history: RunHistory,
+        newcomers: Sequence[ExecutorIdentity],
+    ) -> None:
         genesis, rng = history.genesis, random.Random(f"{environment.seed}/executors")
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item)
         for rollup in genesis.rollups:
@@ -64,6 +72,9 @@ class ExecutorCluster:
                 kind = faulty[position] if position < len(faulty) else Executor
                 index = environment.network.validators + len(self.nodes)
                 self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
+        for identity in newcomers:
+            index = environment.network.validators + len(self.nodes)
+            self.nodes.append(Executor(environment, replace(follower, executor=identity), index, 0))
 
     @property
     def enabled(self) -> tuple[str, ...]:

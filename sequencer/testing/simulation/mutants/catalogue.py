@@ -388,6 +388,19 @@ _EPOCHS = (
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
+    Mutant(
+        "executor_key_not_replaced",
+        "A52",
+        Edit("$_ if $_ else $PREVIOUS", "$PREVIOUS"),
+        killed_by=("A50", "A8"),
+        options=SimulationOptions(external="always", epochs="always"),
+    ),
+    Mutant(
+        "rollup_starts_with_vacant_seat",
+        "A50",
+        Edit("all($_)", "True"),
+        options=SimulationOptions(external="always", epochs="always"),
+    ),
     Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
     Mutant(
         "unordered_items_dropped",

@@ -1,0 +1,95 @@
+"""A simulated team that registers rollups and replaces an executor's key during a run with epochs (A50-A53)."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Sequence
+
+from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest, make_executor_key
+from sequencer.protocol.chain.genesis import DATA_VM, Genesis
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR, Bundle, Leg, Operation
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.testing.simulation.allocation import REKEYED_ROLLUP
+from sequencer.testing.simulation.executors.workload import make_marked_leg
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
+
+CHANNEL = 3
+"""Neither the workload nor the probes use it."""
+ROLLUP_DEPOSIT = 1_000
+
+
+def list_newcomers(genesis: Genesis, scheme: SimulatedScheme) -> list[ExecutorIdentity]:
+    """Return the executors whose keys the team sets: that of its external rollup, and a successor in the genesis."""
+    seats = ((genesis.rollups[-1].id + 1, "ledger-0"), (REKEYED_ROLLUP, "successor"))
+    return [ExecutorIdentity(rollup, 0, scheme.make_signer(name)) for rollup, name in seats]
+
+
+class RollupTeam:
+    """Sends its system operations one after the other, and then bundles on whichever of its rollups have started."""
+
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        rng: random.Random,
+        workload: Workload,
+        reference: ReferenceInterpreter,
+        newcomers: Sequence[ExecutorIdentity],
+    ) -> None:
+        self._scheduler = scheduler
+        self._rng = rng
+        self._workload = workload
+        self._reference = reference
+        self._account = account = workload.accounts[0]
+        requests = [RollupRequest("ledger", "transfer", (account,))] if newcomers else []
+        requests += [RollupRequest("news", DATA_VM), RollupRequest("notes", "transfer", state_quota=QUOTA_UNIT)]
+        keys = [
+            make_executor_key(workload.genesis.chain_id, account, each.rollup, 0, each.signer) for each in newcomers
+        ]
+        self._operations = [Operation(REGISTER, (encode(each),)) for each in requests]
+        self._operations += [Operation(SET_EXECUTOR, (encode(each),)) for each in rng.sample(keys, len(keys))]
+
+    def start(self, nodes: Sequence[SimulatedNode]) -> None:
+        """Schedule the first operation."""
+        self._scheduler.call_at(self._rng.randint(SECOND // 2, 4 * SECOND), self._act, nodes)
+
+    def count_changes(self) -> Counter[str]:
+        """Return how many rollups have started and keys have been replaced."""
+        before, after = self._workload.genesis, self._reference.network
+        replaced = (each.executor_set != after.get_rollup(each.id).executor_set for each in before.rollups)
+        return Counter(rollups_started=len(after.rollups) - len(before.rollups), executors_replaced=sum(replaced))
+
+    def _act(self, nodes: Sequence[SimulatedNode]) -> None:
+        network, sequence = self._reference.network, self._reference.sequences.get((self._account, CHANNEL), 0)
+        if sequence < len(self._operations):
+            legs = [Leg(SYSTEM_NAMESPACE, self._account, (), (self._operations[sequence],), None)]
+        else:
+            legs = self._draw_legs(f"kv/team/{sequence}")
+        is_external = any(leg.rollup in network.item_rules.executor_sets for leg in legs)
+        within = (network.item_rules.min_decide_within + 3) * is_external
+        if legs:
+            bundle = Bundle(network.chain_id, self._account, CHANNEL, sequence, 0, FOREVER, within, (), tuple(legs))
+            item = self._workload.sign_bundle(bundle).item_bytes
+            self._rng.choice(nodes).submit(self._scheduler.now_us + CHANNEL, (item,))
+        if self._scheduler.now_us < HEAL_US:
+            self._scheduler.call_after(self._rng.randint(SECOND // 2, 2 * SECOND), self._act, nodes)
+
+    def _draw_legs(self, key: str) -> list[Leg]:
+        """Return legs that move an asset into or out of a new rollup, and publish an entry."""
+        founders, account = self._workload.genesis.rollups, self._account
+        started = self._reference.network.rollups[len(founders) :]
+        legs = [Leg(each.id, account, (), (), (), (key.encode(),)) for each in started if each.vm == DATA_VM]
+        if ledgers := [each.id for each in started if each.vm != DATA_VM]:
+            source, target = self._rng.sample((founders[0].id, self._rng.choice(ledgers)), 2)
+            asset, amount = ASSETS[0], self._rng.randint(1, 9)
+            if self._rng.random() < 0.3:
+                return [make_marked_leg(source, account, key, Operation("send", (target, asset, account, amount)))]
+            legs.append(make_marked_leg(source, account, key, Operation("burn", (asset, amount))))
+            legs.append(make_marked_leg(target, account, key, Operation("mint", (asset, account, amount))))
+        return legs
