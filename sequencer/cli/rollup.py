@@ -114,6 +114,10 @@ def set_executor(
     listen: Annotated[
         str, Option(metavar="HOST:PORT", help="The RPC address of a new home.")
     ] = f"127.0.0.1:{FULL_NODE_RPC_PORT}",
+    gateway_funds: Annotated[
+        int | None,
+        Option(metavar="AMOUNT", min=1, help="Fee units to give the executor for wrapping Ethereum transactions."),
+    ] = None,
     wait: WaitFlag = False,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
@@ -128,7 +132,7 @@ def set_executor(
     """
     from sequencer.cli.stake import get_signer, send_operation
     from sequencer.cli.wallet import run_with_wallet
-    from sequencer.node.home.home import read_home
+    from sequencer.node.home.home import make_gateway_signer, read_home
     from sequencer.node.home.identity import find_executor_identity
     from sequencer.protocol.chain.directory import make_executor_key
     from sequencer.sdk.builder import BundleBuilder
@@ -151,8 +155,13 @@ def set_executor(
         result: dict[str, object] = {"status": "committed"}
         if rollup.seats[seat].next_public_key != new.public_key:
             result = await send_operation(client, BundleBuilder(client.genesis).add_executor_key(owner, new), owner)
+        gateway = make_gateway_signer(node.keys).public_key
+        if result["status"] == "committed" and gateway_funds:
+            payment = BundleBuilder(client.genesis).add_payment(owner, gateway, gateway_funds)
+            result = await send_operation(client, payment, owner)
         if result["status"] == "committed":
             result |= await _report(client, name, seat, wait)
+        result |= {"gateway": f"0x{gateway.hex()}"} if rollup.evm_chain_id else {}
         return result | {"home": str(home), "public_key": f"0x{new.public_key.hex()}"}
 
     print_outcome(run_with_wallet(url, [key], passphrase_file, send, make_client(url, genesis_file, trust)), as_json)

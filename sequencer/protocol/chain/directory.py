@@ -273,8 +273,12 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
     def directory_digest(self) -> bytes:
         return hash_directory(encode(self.directory))
 
+    @cached_property
+    def _first_heights(self) -> dict[RollupId, Height]:
+        return {each.rollup.id: each.first_height for each in self.directory}
+
     def get_first_height(self, rollup: RollupId) -> Height:
-        return next(each.first_height for each in self.directory if each.rollup.id == rollup)
+        return self._first_heights.get(rollup, 0)
 
 
 def list_entries(genesis: Genesis) -> Directory:

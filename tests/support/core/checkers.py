@@ -49,7 +49,7 @@ class CheckerHarness:
             self.observers,
             lambda origin, items: None,
             self.genesis.time_ms,
-            lambda item: Rejection(Reason.MALFORMED, "item"),
+            lambda item, rules: Rejection(Reason.MALFORMED, "item"),
         )
         self.nodes = [
             SimulatedNode(

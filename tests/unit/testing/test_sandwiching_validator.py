@@ -45,7 +45,11 @@ class Scene:
         self.encrypted = self.harness.encrypt(self.swap)
         keys = PrivateKeys(ATTACKER, decryption_key=get_decryption_key(0))
         config = ReplicaConfig(
-            self.genesis, (keys,), verify_ed25519, is_rollback_checked=False, cached_check=self._check
+            self.genesis,
+            (keys,),
+            verify_ed25519,
+            is_rollback_checked=False,
+            cached_check=lambda item, _: self._check(item),
         )
         self.core = ByzantineCore(Replica(config), [SandwichingValidator], frozenset())
         self.core.start(Instant(0, self.genesis.time_ms))

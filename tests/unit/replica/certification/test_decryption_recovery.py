@@ -202,7 +202,7 @@ def test_H8_block_with_plaintexts_inbox_entries_and_forged_items_replays_from_th
     known = [*forged, *forced, plain, make_bundle(genesis, 0), make_bundle(genesis, 1)]
     ids = {item: result.item_id for item, result in zip(items, executed.results, strict=True)}
     for item in (each.item_bytes for each in known):
-        assert ids[item] == compute_item_id(item, config.check_item(item))
+        assert ids[item] == compute_item_id(item, config.check_item(item, config.genesis.item_rules))
 
 
 @pytest.mark.parametrize(

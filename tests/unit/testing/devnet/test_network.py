@@ -162,8 +162,8 @@ def test_only_a_devnet_has_well_known_evm_chain_ids() -> None:
     assert min(drawn) >= 2**32
 
 
-def test_rollups_without_a_state_quota_share_what_a_snapshot_has_left() -> None:
+def test_rollups_without_a_state_quota_share_what_is_left_apart_from_room_for_registrations() -> None:
     config = DevnetConfig(1, f"a:state_quota={400 << 20},b,c,d:data,e:executors=1", 1)
-    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 20, 2: 24 << 20, 3: 24 << 20, 4: 0}
+    assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 20, 2: 12 << 20, 3: 12 << 20, 4: 0}
     with pytest.raises(LocalError, match="state_quota"):
         generate_network(DevnetConfig(1, f"a:state_quota={500 << 20}", 1))

@@ -20,7 +20,7 @@ def test_entries_change_only_the_named_parameters() -> None:
 
 
 def test_only_a_devnet_has_the_larger_gas_budget() -> None:
-    assert generate() == Parameters(evm_gas_per_second=100_000_000, evm_gas_burst=100_000_000)
+    assert generate() == Parameters(evm_gas_per_second=10**8, evm_gas_burst=10**8, rollup_deposit=10**6)
     assert generate_network(DevnetConfig(1, "alpha", 1, has_public_keys=False)).genesis.parameters == Parameters()
 
 
