@@ -128,7 +128,7 @@ def set_executor(
     """Create the home of an executor, and give its key a seat from the next epoch on.
 
     This fills a vacant seat or replaces a key. The home follows the validators whose addresses the node knows. Start it
-    at once with `sequencer node run --home DIR`. If the command fails after it has created the home, run it again.
+    at once with `sequencer node --home DIR`. If the command fails after it has created the home, run it again.
     """
     from sequencer.cli.stake import get_signer, send_operation
     from sequencer.cli.wallet import run_with_wallet
