@@ -121,3 +121,26 @@ def test_receipts_of_an_encrypted_bundle_and_its_plaintext_verify(package: Path,
         }}"""
     )
     assert run_node(package, "encrypted.js", NO_COLOR="1").split() == ["committed"] * 2
+
+
+def test_A50_client_learns_a_registered_rollup_only_from_a_proven_directory(package: Path, tmp_path: Path) -> None:
+    with start_devnet(
+        tmp_path, "--validators", "1", "--rollups", "alpha:executors=1", "--epoch-seconds", "1"
+    ) as devnet:
+        devnet.run_json("rollup", "register", "notes", "--vm", "key_value", "--key", "alice", "--wait")
+        (package / "directory.js").write_text(
+            """import { toHex } from "viem";
+            import { Client, operation, seedToAccount, signBundle } from "sequencer-client";
+            const client = await Client.connect(process.env.RPC);
+            const payer = seedToAccount((await client.request("dev_accounts"))[0].seed);
+            const legs = [{ rollup: "notes", operations: [operation("set", "kv/a", 1n)] }];
+            const signed = await signBundle(await client.prepareBundle({ payer: payer.address, legs }), [payer]);
+            console.log((await client.sendAndWait(signed)).status);
+            const { directory } = await client.request("seq_getDirectory");
+            const forged = { directory: directory.replace(toHex("notes").slice(2), toHex("fakes").slice(2)) };
+            const request = client.request.bind(client);
+            client.request = async (method, params) => method === "seq_getDirectory" ? forged : request(method, params);
+            console.log(await client.syncRollups().catch((error) => error.constructor.name));"""
+        )
+        output = run_node(package, "directory.js", NO_COLOR="1", RPC=devnet.ready["validators"][0]["rpc"])
+    assert output.split() == ["committed", "VerificationError"]

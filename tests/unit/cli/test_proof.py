@@ -22,7 +22,7 @@ ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
 
 def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
     response = {"proof": "0x" + proof.hex(), "status": "committed", "finality": "certified"}
-    monkeypatch.setattr(commands, "call_node", lambda *_: response)
+    monkeypatch.setattr(commands, "call_node", lambda url, method, params: response | {"id": params.get("id")})
     monkeypatch.setattr(commands, "follow_node", lambda *_: nullcontext(LightClient(GENESIS, verify_ed25519)))
 
 

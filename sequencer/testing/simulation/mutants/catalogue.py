@@ -399,6 +399,7 @@ _EPOCHS = (
         "rollup_starts_with_vacant_seat",
         "A50",
         Edit("all($_)", "True"),
+        seed=1,
         options=SimulationOptions(external="always", epochs="always"),
     ),
     Mutant("epoch_not_persisted", "E5", NEVER, killed_by=("I21",), options=_WITH_EPOCHS),
