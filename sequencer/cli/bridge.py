@@ -61,6 +61,9 @@ PrivateKey = Annotated[
         help="Hex key of the L1 account that pays. On anvil it defaults to the first account.",
     ),
 ]
+DIRECTORY_SECONDS = 5
+"""How long a command with a genesis file waits to learn the rollups that have registered since."""
+
 GenesisFile = Annotated[Path | None, Option("--genesis", metavar="FILE", help="Use this genesis, not a node's.")]
 Payee = Annotated[str | None, Option("--to", metavar="ADDRESS", help="L1 address to pay. Defaults to the key's.")]
 Wait = Annotated[float, Option(metavar="SECONDS", min=0, help="How long to wait before reporting `pending`.")]
@@ -443,9 +446,11 @@ def _run(
     from sequencer.api.genesis_file import read_genesis
     from sequencer.api.l1_urls import resolve_urls
     from sequencer.protocol.chain.genesis import Genesis
-    from sequencer.protocol.light import TrustedEpoch
+    from sequencer.protocol.errors import VerificationError
+    from sequencer.protocol.light import TrustedEpoch, TrustExpiredError
     from sequencer.sdk.bridge import Bridge, L1Client, PaymentJournal
     from sequencer.sdk.client import Client
+    from sequencer.sdk.errors import ClientError
 
     ready: dict[str, Any] = find_devnet()
     nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
@@ -470,6 +475,9 @@ def _run(
         async with Client(urls, genesis, trust=start) as client, L1Client(l1_urls) as l1:
             if genesis is None:
                 await client.fetch_genesis()
+            else:  # An exit must work without any node.
+                with suppress(ClientError, VerificationError, TrustExpiredError), trio.move_on_after(DIRECTORY_SECONDS):
+                    await client.sync_rollups()
             return await action(await Bridge.connect(client, l1, journal))
 
     if not payment:

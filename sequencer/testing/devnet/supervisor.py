@@ -242,12 +242,16 @@ class Supervisor:
     async def _follow(self) -> None:
         """Report each certified block once. The SDK switches nodes when one fails."""
         genesis = self.homes[0].genesis
-        summarizer = BlockSummarizer({rollup.id: rollup.name for rollup in genesis.rollups})
+        names = {rollup.id: rollup.name for rollup in genesis.rollups}
+        summarizer = BlockSummarizer(names)
         async with Client([child.rpc for child in self.children], genesis) as client:
             while True:
                 try:
                     async with aclosing(client.follow_final(self._height + 1)) as blocks:
                         async for block in blocks:
+                            while {each.namespace for each in block.entries} - {SYSTEM_NAMESPACE, *names}:
+                                names |= {each.id: each.name for each in (await client.sync_rollups()).rollups}
+                                client.switch_endpoint()  # This node may not have executed the closing block yet.
                             summary = summarizer.summarize(block, await self._fetch_legs(client, block))
                             self._report_block(replace(summary, transactions=await self._describe(client, block)))
                 except SequencerError as error:
