@@ -72,7 +72,7 @@ def load_node_vms(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     evm = VMDefinition(make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS))
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.vm == EVM_VM:
+        if rollup.has_builtin_evm:
             require_engine(rollup.name)
         elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)

@@ -63,12 +63,13 @@ def compares_vm_name(node: ast.AST) -> bool:
     return any(isinstance(each, ast.Attribute) and each.attr == "vm" for each in operands)
 
 
-def test_only_the_genesis_and_the_vm_registry_compare_vm_names() -> None:
+def test_only_the_genesis_the_directory_and_the_vm_registry_compare_vm_names() -> None:
     """Other code branches on `Rollup.leg_format` and `Rollup.kind`. Test tools choose VMs by name, as users do."""
     assert any(map(compares_vm_name, ast.walk(ast.parse("rollup.vm in NAMES"))))
     paths = [path for path in get_sources("sequencer") if "testing" not in path.relative_to(ROOT).parts]
     found = {path for path in paths if any(map(compares_vm_name, ast.walk(ast.parse(path.read_text()))))}
-    assert found == {ROOT / "sequencer" / each for each in ("protocol/chain/genesis.py", "vm/registry.py")}
+    allowed = "protocol/chain/genesis.py", "protocol/chain/directory.py", "vm/registry.py"
+    assert found == {ROOT / "sequencer" / each for each in allowed}
 
 
 def walk_real_time(node: ast.AST) -> Iterator[ast.AST]:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_stakes
-from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
@@ -43,7 +43,7 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
 def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, StateValue]) -> StateTree:
     """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
     state = build_tree(entries.items())
-    return seal_genesis(state, rollup, genesis) if rollup.vm == EVM_VM else state
+    return seal_genesis(state, rollup, genesis) if rollup.has_builtin_evm else state
 
 
 def deduct_stakes(genesis: Genesis, inherited: States) -> dict[str, StateValue]:

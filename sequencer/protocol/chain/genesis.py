@@ -220,6 +220,11 @@ class Rollup(WireStruct, frozen=True):
         return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
 
     @property
+    def has_builtin_evm(self) -> bool:
+        """Whether this program runs the rollup's Ethereum transactions, on validators or on executors."""
+        return self.vm == EVM_VM
+
+    @property
     def has_execution_client(self) -> bool:
         """Whether the rollup's executors run its Ethereum transactions in another program."""
         return self.vm == CLIENT_VM

@@ -35,8 +35,8 @@ EPOCH_MS = 1_000
 
 
 async def wait_for_rollup(client: Client, name: str) -> None:
-    while name not in [each.name for each in (await client.sync_rollups()).rollups]:  # noqa: ASYNC110
-        await trio.sleep(0.05)
+    while name not in [each.name for each in (await client.sync_rollups()).rollups]:
+        await trio.lowlevel.checkpoint()
 
 
 async def move_gold(client: Client, alice: Account, source: str, target: str, amount: int) -> VerifiedReceipt:

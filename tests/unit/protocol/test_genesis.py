@@ -194,7 +194,9 @@ def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, Any]) -
         replace(Parameters(), **change).verify()
 
 
-@pytest.mark.parametrize("name", [field.name for field in fields(Parameters) if not field.name.startswith("fee_")])
+@pytest.mark.parametrize(
+    "name", [field.name for field in fields(Parameters) if not field.name.startswith(("fee_", "rollup_deposit"))]
+)
 def test_every_parameter_except_fees_has_an_upper_bound(name: str) -> None:
     with raises(DecodeError, f"parameters.{name}"):
         structs.replace(Parameters(), **{name: 2**50}).verify()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,6 +17,12 @@ from sequencer.sdk.transport import Params
 from tests.support.core.execution import ALICE, ALPHA, BOB, GENESIS, EngineHarness, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS, sign_attestation
 from tests.support.core.proof_files import MESSAGES, PROOF_FIXTURE, make_message_proof, make_verdict, verify
+
+
+@pytest.fixture(autouse=True)
+def keep_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fixed proofs come from a network whose directory has never changed."""
+    monkeypatch.setattr("sequencer.sdk.client.sync_directory", AsyncMock())
 
 
 class FixedProofClient(Client):
