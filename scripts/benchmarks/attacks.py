@@ -78,7 +78,7 @@ def run_offline_rollup(heights: int, random: Random, is_defended: bool) -> tuple
 @contextmanager
 def without_suspension() -> Iterator[None]:
     """Disable the suspension of rollups that miss a deadline (A13)."""
-    with patch.object(coordinator, "list_rollups_to_suspend", lambda entry, height, grace_heights: []):
+    with patch.object(coordinator, "list_rollups_to_suspend", lambda entry, block, config: []):
         yield
 
 

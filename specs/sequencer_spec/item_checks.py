@@ -291,7 +291,8 @@ def _check_bound_wrapper(bundle: Bundle, wrapped: Sequence[wrappers.WrappedTrans
         leg, rollup = bundle.legs[position], genesis.get_rollup(rollup_id)
         arriving = [each for each in waiting if each.chain_id == rollup.chain_id]
         waiting = [each for each in waiting if each not in arriving] + [message for _, message in messages]
-        gas = transaction.gas + sum(map(wrappers.compute_delivery_gas, arriving)) * (rollup.vm == CLIENT_VM)
+        courier_gas = sum(map(wrappers.compute_delivery_gas, arriving)) + wrappers.PERMIT_GAS * bool(messages)
+        gas = transaction.gas + courier_gas * (rollup.vm == CLIENT_VM)
         window, access = TimeWindow(0, 1_000 * valid_until + 999), None if rollup.executors else ()
         found = leg.signer, leg.conditions, leg.access, leg.gas
         check(found == (bundle.payer, (window,), access, gas), Reason.MALFORMED)

@@ -14,6 +14,8 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.primitives import Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
+PERMIT_GAS = 50_000
+"""What a leg that sends messages adds to the declared gas of a client rollup."""
 COURIER_KEY = keccak(b"sequencer courier")
 COURIER = get_address(COURIER_KEY)
 _decode_transaction = lru_cache(1_024)(decode_transaction)

@@ -28,6 +28,12 @@ def kill(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) ->
 
 
 @app.command()
+def kill_client(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Crash an executor's geth, which the executor then starts again."""
+    _run("kill_client", ready_file, as_json, node=node)
+
+
+@app.command()
 def restart(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Start a node again, killing it first if it is running."""
     _run("restart", ready_file, as_json, node=node)

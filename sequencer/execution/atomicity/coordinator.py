@@ -124,7 +124,7 @@ class Coordinator:
             if item.bundle is not None and item.status is Status.PENDING:
                 if self._system.get(inbox.make_forced_key(item.id)):
                     item.is_forced, item.held_fee = True, 0
-                run = collect_verdicts(item, item.bundle, self.runner, self._block.height)
+                run = collect_verdicts(item, item.bundle, self.runner, self._block)
                 if run is not None:
                     run.revert()
 
@@ -193,7 +193,7 @@ class Coordinator:
         item = self._table.find_due(self._block.height)
         if item is None or item.bundle is None:
             return False
-        for rollup in list_rollups_to_suspend(item, self._block.height, self._config.grace_heights):
+        for rollup in list_rollups_to_suspend(item, self._block, self._config):
             system_state.set_suspension(self._system, rollup, self._block.height)
         self._decide(item, item.bundle, find_deadline_outcome(item, self._config.names), None)
         return True
@@ -242,7 +242,7 @@ class Coordinator:
         item.is_forced = is_forced
         outcome, run = admission.find_early_abort(item, bundle, max_fee), None
         if outcome is None:
-            run = collect_verdicts(item, bundle, self.runner, self._block.height)
+            run = collect_verdicts(item, bundle, self.runner, self._block)
             outcome = self._find_outcome(item, bundle)
         if outcome is None or outcome.status is Status.COMMIT:
             deliveries.reserve_sends(self._system, item.sends)
@@ -524,7 +524,7 @@ class Coordinator:
             self._decide_delivery(item, item.message)
         if item.bundle is None:
             return
-        run = collect_verdicts(item, item.bundle, self.runner, self._block.height)
+        run = collect_verdicts(item, item.bundle, self.runner, self._block)
         outcome = self._find_outcome(item, item.bundle)
         if outcome is not None:
             self._decide(item, item.bundle, outcome, run)

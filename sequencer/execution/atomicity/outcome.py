@@ -19,11 +19,14 @@ from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import RollupVerdict, VerdictSource
 from sequencer.vm.builtin.context import OperationTable
 from sequencer.vm.evaluation import Evaluation
-from sequencer.vm.interface import VMFactory
+from sequencer.vm.interface import BlockContext, VMFactory
+
+CLIENT_GRACE_MS = 2_000
+"""The grace period of a client rollup is at least this long, because a verdict may wait for a new block (A13)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +59,8 @@ class ExecutionConfig:
     """The parameters of each rollup that has a gas rate of its own (A36)."""
     directory_operations: OperationTable = field(default_factory=dict)
     """The system operations that register rollups and set executors' keys (A51, A52)."""
+    client_rollups: Collection[RollupId] = ()
+    """The rollups that an execution client runs (A38)."""
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
 
@@ -124,13 +129,18 @@ def find_deadline_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> B
     return BundleOutcome(Status.ABORT, f"DEP:{pending_dep.hex()}", pays_full_fee=True)
 
 
-def list_rollups_to_suspend(item: PendingItem, height: Height, grace_heights: int) -> list[RollupId]:
+def list_rollups_to_suspend(item: PendingItem, block: BlockContext, config: ExecutionConfig) -> list[RollupId]:
     """Return the rollups that gave no verdict although its inputs were final for the whole grace period (A13)."""
     # mutant: suspension_without_grace
-    return [
-        participant.rollup
+    late = [
+        participant
         for participant in _list_missing_verdicts(item)
-        if participant.known_height is not None and height - participant.known_height >= grace_heights
+        if participant.known_height is not None and block.height - participant.known_height >= config.grace_heights
+    ]
+    return [
+        each.rollup
+        for each in late
+        if each.rollup not in config.client_rollups or block.time_ms - (each.known_ms or 0) >= CLIENT_GRACE_MS
     ]
 
 

@@ -48,6 +48,7 @@ class Participant:
         "is_resolved",
         "item",
         "known_height",
+        "known_ms",
         "position",
         "reason",
         "rollup",
@@ -82,6 +83,8 @@ class Participant:
         """The assumption that a certificate must carry to count, once all ancestors and inputs are known."""
         self.known_height: Height | None = None
         """The height at which the final assumption became known, which starts the grace period (A13)."""
+        self.known_ms: int | None = None
+        """The timestamp of that height."""
         self.verdict: Verdict | None = None
         self.reason = ""
         self.growth = Growth()
@@ -145,7 +148,7 @@ class Participant:
             ]
         )
         certificates = tuple([verdict.to_fields() for verdict in self.certificates.values()])
-        return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_height, certificates)
+        return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_height, self.known_ms, certificates)
 
 
 class PendingItem:

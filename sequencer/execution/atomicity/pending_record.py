@@ -68,6 +68,8 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
     """In log order."""
     known_height: Height | None
     """The height at which an external rollup's final assumption became known, which starts its grace period (A13)."""
+    known_ms: U64 | None
+    """The timestamp of that height."""
     certificate_fields: Annotated[tuple[tuple[Any, ...], ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
     """The encoded form of `certificates`, which omits their tags."""
 

@@ -339,6 +339,7 @@ def _restore_participant(table: PendingTable, item: PendingItem, stored: Partici
     rollup = stored.rollup
     participant = item.participants[rollup] = table.make_participant(item, rollup)
     participant.horizon, participant.known_height = stored.horizon, stored.known_height
+    participant.known_ms = stored.known_ms
     participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}
     for ancestor_id, status, assumption in stored.ancestors:
         if status is not None and assumption is not None:

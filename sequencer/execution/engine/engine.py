@@ -92,6 +92,7 @@ def make_execution_config(
         genesis.is_development,
         {each.id: each.apply_gas_rate(genesis.parameters) for each in genesis.rollups if each.gas_per_second},
         make_directory_operations(genesis),
+        frozenset(genesis.item_rules.client_rollups.values()),
     )
 
 

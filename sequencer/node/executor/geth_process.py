@@ -49,6 +49,7 @@ class GethProcess:
     async def start(self) -> None:
         """Return once geth listens, which it may do already. Raise `LocalError` if it exits before that."""
         if not self._is_running:
+            (self._directory / PID_FILE).unlink(missing_ok=True)
             await self._initialize()
             await self._nursery.start(self._run)
 

@@ -143,12 +143,14 @@ class PayloadStore:
             query = "SELECT hash FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number"
             return [self._genesis_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
 
-    def read_page(self, last: int) -> list[bytes]:
-        """Return encoded blocks in descending order from `last`. Only the final one exceeds the size of a page."""
+    def read_page(self, first: int, last: int) -> list[bytes]:
+        """Return encoded blocks in descending order from `last` towards `first`, until a page is full."""
+        if not first <= last <= self.last_number:
+            return []
         page, size = list[bytes](), 0
         with self._transaction() as database:
-            query = "SELECT payload FROM payloads WHERE number <= ? ORDER BY number DESC LIMIT ?"
-            for (data,) in database.execute(query, (last, MAX_PAGE_PAYLOADS)) if last <= self.last_number else ():
+            query = "SELECT payload FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number DESC LIMIT ?"
+            for (data,) in database.execute(query, (first, last, MAX_PAGE_PAYLOADS)):
                 page.append(data)
                 if (size := size + len(data)) >= MAX_PAGE_BYTES:
                     break

@@ -97,4 +97,4 @@ def _make_participant(entry: LogEntry, rollup: RollupId, external: Collection[Ro
         else:
             ancestors.append((parent.item_id, None, None))
     certificates = [verdict.to_fields() for verdict in entry.certificates.values() if verdict.rollup == rollup]
-    return rollup, entry.horizons[rollup], ancestors, entry.ready.get(rollup), certificates
+    return rollup, entry.horizons[rollup], ancestors, entry.ready.get(rollup), entry.ready_ms.get(rollup), certificates

@@ -72,6 +72,8 @@ class LogEntry:
     """All outputs of the committed legs on external rollups, which only their executors know."""
     ready: dict[RollupId, Height] = field(default_factory=dict)
     """Per external rollup: the height since which its executors have had all inputs for a verdict (A13)."""
+    ready_ms: dict[RollupId, int] = field(default_factory=dict)
+    """The timestamps of those heights."""
     embedded_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, dict[str, StateValue]] | None = None

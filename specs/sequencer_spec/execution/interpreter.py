@@ -61,7 +61,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.encryption import ValidatorShares
-from sequencer_spec.types.genesis import Genesis, Rollup
+from sequencer_spec.types.genesis import CLIENT_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
 from sequencer_spec.types.item import CertifiedSegment, CheckedItem, SignedBundle, compute_item_id
 from sequencer_spec.types.outcome import ItemResult, Rejection, Status
@@ -653,6 +653,7 @@ class Interpreter:
         if any(leg not in entry.exports for leg, _ in inputs):
             return
         entry.ready.setdefault(rollup, self.height)
+        entry.ready_ms.setdefault(rollup, self._block.time_ms)
         attestation = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
         if attestation is not None:
             entry.verdicts[rollup] = attestation.reason
@@ -792,7 +793,9 @@ class Interpreter:
         missing = [rollup for rollup in entry.rollups if rollup not in (*entry.verdicts, *entry.evm_rollups)]
         assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
         for rollup in missing:
-            if rollup in entry.ready and entry.ready[rollup] <= self.height - self.grace:
+            if rollup not in entry.ready or entry.ready[rollup] > self.height - self.grace:
+                continue
+            if self.genesis.get_rollup(rollup).vm != CLIENT_VM or entry.ready_ms[rollup] + 2_000 <= self._block.time_ms:
                 self.suspended[rollup] = self.height
         if missing:
             self._decide(entry, Status.ABORT, "TIMEOUT:" + ",".join(self.rollups.names[rollup] for rollup in missing))

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
 import trio
 
 from sequencer.api.encoding import to_json
+from sequencer.node.executor.geth_process import GETH_DIRECTORY, PID_FILE
 from sequencer.node.home.home import Home, compute_peer_ids
 from sequencer.protocol.chain.genesis import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
@@ -67,6 +70,19 @@ class FaultController:
         async with self._lock:
             await self._kill(self._find(node))
             self._add(Fault("kill", (node,)))
+
+    async def kill_client(self, node: str) -> None:
+        """Crash the geth that an executor has started. The executor starts it again."""
+        async with self._lock:
+            pid_file = self._homes[self._find(node)].path / GETH_DIRECTORY / PID_FILE
+            self._find_alive(node)  # A dead executor may have left the id of a process that is gone.
+            try:
+                os.kill(int(pid_file.read_text()), signal.SIGKILL)
+            except (OSError, ValueError):
+                raise DevnetError(
+                    f"node: {node} runs no geth now; name an executor of a client rollup", "usage"
+                ) from None
+            self._report({"kind": "kill_client", "nodes": [node]})
 
     async def restart(self, node: str) -> None:
         async with self._lock:

@@ -72,6 +72,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
 
     methods: dict[str, tuple[type[Any], Callable[..., Awaitable[None]]]] = {
         "fault_kill": (_Node, controller.kill),
+        "fault_kill_client": (_Node, controller.kill_client),
         "fault_restart": (_Node, controller.restart),
         "fault_pause": (_Node, controller.pause),
         "fault_resume": (_Node, controller.resume),

@@ -180,6 +180,18 @@ def _(s: Scenario) -> None:
         _wrap(s, *reversed(parts), messages={0: declared}, expect="MALFORMED")
     first, second = _bind(s, *parts, messages={0: [message]})
     _add(s, [first, replace(second, operations=(op("transact", 170_000),))], expect="PENDING")
+    first, second = _bind(s, *reversed(parts), messages={0: [_make_message(REMOTE)]})
+    _add(s, [first, second], expect="MALFORMED")
+    _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
+
+
+@WRAPPERS.case("a timeout suspends a client rollup only after 2 s", "A13.1")
+def _(s: Scenario) -> None:
+    _wrap(s, _pay(CLIENT), within=6, expect="TIMEOUT:client")
+    s.advance(7)
+    _wrap(s, _pay(CLIENT), within=60, expect="TIMEOUT:client")
+    s.advance(61)
+    _wrap(s, _pay(CLIENT), expect="SUSPENDED:client")
 
 
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")

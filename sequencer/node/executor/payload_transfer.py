@@ -1,0 +1,63 @@
+"""Download the blocks of a client rollup from its other executors, and check them against a certified hash (A37)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypeAlias
+
+import trio
+
+from sequencer.node.executor.payloads import MAX_PAGE_PAYLOADS, Payload, PayloadStore
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import ClientError
+
+PAGE_TIMEOUT_SECONDS = 60
+
+PageSource: TypeAlias = Callable[[int, int], Awaitable[Sequence[bytes]]]
+"""Returns another executor's `PayloadStore.read_page`."""
+
+
+async def download_payloads(
+    store: PayloadStore, sources: Mapping[str, PageSource], number: int, block_hash: Digest
+) -> None:
+    """Add the blocks up to a certified one to the store. No source is trusted.
+
+    The newest block comes first, so each one is checked against a hash before it takes any space.
+
+    Raises:
+        LocalError: No source has the blocks, or they do not continue the stored ones.
+    """
+    last, first, problems = number, store.last_number + 1, []
+    for name, source in random.sample(list(sources.items()), len(sources)):
+        try:
+            while number >= first:
+                with trio.fail_after(PAGE_TIMEOUT_SECONDS):
+                    page = (await source(first, number))[: min(MAX_PAGE_PAYLOADS, number + 1 - first)]
+                blocks = await trio.to_thread.run_sync(_verify, page, block_hash)
+                await trio.to_thread.run_sync(store.stage, blocks)
+                number, block_hash = number - len(blocks), blocks[-1][0].parent_hash
+        except (ClientError, DecodeError, trio.TooSlowError) as error:
+            problems.append(f"; {name}: {str(error)[:100] or 'timed out'}")
+    if number >= first:
+        remedy = "list the RPC URL of an executor that has it in executor.peers"
+        raise LocalError(f"this executor lacks the certified block {number}; {remedy}{''.join(problems)}")
+    if await trio.to_thread.run_sync(store.list_hashes, number, number) != [block_hash]:
+        raise LocalError(f"this executor's block {number} is not the certified one; start again with an empty home")
+    if last >= first:
+        await trio.to_thread.run_sync(store.append_staged, last)
+
+
+def _verify(page: Sequence[bytes], block_hash: Digest) -> list[tuple[Payload, Digest]]:
+    if not page:
+        raise DecodeError("blocks", "is empty")
+    blocks = []
+    for data in page:
+        payload = decode(data, Payload, "blocks")
+        if payload.compute_hash() != block_hash:
+            raise DecodeError("blocks", "do not lead to the certified hash")
+        blocks.append((payload, block_hash))
+        block_hash = payload.parent_hash
+    return blocks

@@ -1,0 +1,132 @@
+"""A log with the client rollup gamma, and executors whose clients answer only when a test lets them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import CLIENT_VM
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.mailbox import Message
+from sequencer.protocol.ethereum.state import list_account_entries
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.host.events import ExecutionClientResponded
+from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
+from sequencer.protocol.items.attestation import Attestation, RootAttestation, VerdictAttestation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.attester import Attester
+from sequencer.replica.config import ExecutorIdentity
+from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
+from sequencer.vm.client.blocks import Cursor, read_cursor
+from tests.support.core import executors
+from tests.support.core.committee import make_payer
+from tests.support.core.evm import ALICE, BOB, CAROL, FOREVER, sign
+from tests.support.core.executors import DELTA, GAMMA, LogHarness, make_executor_signer
+
+CHAINS, GAS_LIMIT = {GAMMA: 903, DELTA: 904}, 8_000_000
+_STATE = make_evm_state() | dict(list_account_entries(CAROL, 10**18, b"\0"))
+"""Carol has code, so her key cannot send transactions."""
+_FIELDS: dict[str, Any] = {"vm": CLIENT_VM, "gas_per_second": GAS_LIMIT // 2, "state": tuple(sorted(_STATE.items()))}
+GENESIS = replace(
+    executors.GENESIS,
+    rollups=tuple(
+        replace(each, chain_id=CHAINS[each.id], **_FIELDS) if each.id in CHAINS else each
+        for each in executors.GENESIS.rollups
+    ),
+)
+Client = Callable[[ExecutionCall], Awaitable[ExecutionCallResult | None]]
+
+
+def make(sender: bytes = ALICE, nonce: int = 0, **fields: Any) -> Transaction:
+    """Return an unsigned transaction, by default a payment on gamma."""
+    defaults = {"chain_id": CHAINS[GAMMA], "gas": 100_000, "to": BOB, "max_fee_per_gas": 10**10}
+    return Transaction(sender=sender, nonce=nonce, **defaults | fields)
+
+
+class Executor:
+    """An engine and its attester."""
+
+    def __init__(self, client: Client, rollup: RollupId = GAMMA) -> None:
+        self.client, self.rollup = client, rollup
+        self.calls: list[ExecutionCall] = []
+        self._start(ExecutionEngine(GENESIS, frozenset({rollup})))
+
+    def _start(self, engine: ExecutionEngine) -> None:
+        identity = ExecutorIdentity(self.rollup, 0, make_executor_signer(self.rollup, 0))
+        self.engine, self.attester = engine, Attester(identity, GENESIS, engine)
+        assert self.attester.client is not None
+        self.session = self.attester.client
+
+    def restart(self) -> None:
+        engine = self.engine
+        self._start(ExecutionEngine.restore(GENESIS, engine.take_snapshot(), engine.header, frozenset({self.rollup})))
+
+    @property
+    def cursor(self) -> Cursor:
+        return read_cursor(self.engine.get_state(self.rollup))
+
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[VerdictAttestation]:
+        return []
+
+    async def run(self, max_calls: int = 100) -> list[Attestation]:
+        """Answer calls until none is due, and return what the executor signs meanwhile."""
+        signed: list[Attestation] = []
+        for _ in range(max_calls):
+            signed += [vote.attestation for vote in self.attester.sign_due_votes(self, False)]
+            if (call := self.session.poll()) is None:
+                break
+            self.calls.append(call)
+            assert (result := await self.client(call)) is not None
+            self.attester.on_execution_response(ExecutionClientResponded(call, result))
+        return signed
+
+
+class Network(LogHarness):
+    """A validator and some executors on one log."""
+
+    def __init__(self, *members: Executor) -> None:
+        self.validator, self.members = ExecutionEngine(GENESIS), members
+        super().__init__(self.validator, genesis=GENESIS)
+        self.reasons: dict[Digest, str] = {}
+        """Of the decided bundles. It is empty for a commit."""
+
+    def plain(self, *transactions: Transaction) -> SignedBundle:
+        return self.sign(make_plain_leg(GAMMA, list(map(sign, transactions)), make_payer(0)), decide_within=0)
+
+    def bundle(
+        self, *legs: Transaction, messages: Mapping[int, Sequence[Message]] = {}, within: int = 60, until: int = FOREVER
+    ) -> SignedBundle:
+        binding = compute_binding(GENESIS.chain_id, until, compute_extra(legs), legs)
+        bound = [sign(add_marker(leg, binding)) for leg in legs]
+        return self.sign(*make_legs(bound, messages, make_payer(0), until, GENESIS.item_rules), decide_within=within)
+
+    def add(self, *items: bytes, step_ms: int = 10) -> ExecutedBlock:
+        self.nodes = (self.validator, *(member.engine for member in self.members))
+        block = super().add(*items, step_ms=step_ms)
+        for member in self.members:
+            assert member.engine.commitment == block.commitment
+            member.attester.on_executed(block, self.items)
+        self.reasons |= {each.item_id: each.reason for each in block.decisions}
+        return block
+
+    def tick(self, *bundles: SignedBundle) -> None:
+        """Order bundles at the start of the next second."""
+        block = self.add(*[each.item_bytes for each in bundles], step_ms=1_000 - self.validator.time_ms % 1_000)
+        assert all(each.status is not Status.INADMISSIBLE for each in block.results), block.results
+
+    async def settle(self, *bundles: SignedBundle) -> list[str]:
+        """Order bundles, certify votes until their block is sealed and certified, and return their reasons."""
+        self.tick(*bundles)
+        while self.validator.pending:
+            signed = [each for member in self.members for each in await member.run()]
+            self.certify(*[each for each in signed if isinstance(each, VerdictAttestation)])
+        self.tick()
+        roots = [each for member in self.members for each in await member.run() if isinstance(each, RootAttestation)]
+        self.certify(*roots)
+        return [self.reasons[each.id] for each in bundles]

@@ -1,0 +1,14 @@
+"""The marker of tests that run a real geth."""
+
+from __future__ import annotations
+
+import os
+import shutil
+
+import pytest
+
+from sequencer.node.executor.geth import INSTALL_COMMAND
+
+needs_geth = pytest.mark.skipif(
+    shutil.which("geth") is None and not os.environ.get("CI"), reason=f"geth is not on PATH; run `{INSTALL_COMMAND}`"
+)

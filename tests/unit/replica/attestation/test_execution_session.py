@@ -1,0 +1,154 @@
+"""The block rule and the session of a client rollup, with a client that only counts nonces (A37, A38)."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, sign_transaction
+from sequencer.protocol.host import execution_api as api
+from sequencer.protocol.items.attestation import RootAttestation, VerdictAttestation
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY, make_plain_leg
+from sequencer.replica.attestation.execution_session import MAX_HELD_BLOCKS
+from sequencer.testing.byzantine.faulty_executor import falsify
+from tests.support.core.client_rollup import GENESIS, Executor, Network, make
+from tests.support.core.committee import VERIFY, make_payer
+from tests.support.core.evm import ALICE, BOB, CAROL
+from tests.support.core.executors import GAMMA
+
+REVERT = b"\xfd"
+
+
+class NonceClient:
+    """A transaction with the data `REVERT` reverts. Every account has one ether at the start of each block."""
+
+    def __init__(self, salt: bytes = b"") -> None:
+        self.blocks: list[api.SealBlock] = []
+        self.nonces: Counter[bytes] = Counter()
+        self.head, self.salt, self.is_down = api.ClientHead(0, (bytes(32),), 10**9, ()), salt, False
+
+    async def __call__(self, call: api.ExecutionCall) -> api.ExecutionCallResult:
+        match call:
+            case _ if self.is_down or isinstance(call, api.FetchBlocks):
+                return api.ExecutionCallError("down")
+            case api.ReadAccounts(_, addresses):
+                return api.ClientAccounts({a: api.ClientAccount(self.nonces[a], 10**18, a == CAROL) for a in addresses})
+            case api.SimulateBlock(_, _, transactions):
+                return api.SimulatedBlock(self._run(list(transactions), self.nonces.copy()))
+            case api.SealBlock():
+                self.blocks.append(call)
+                receipts = self._run(list(map(decode_transaction, call.transactions)), self.nonces)
+                hashes = (*self.head.hashes, keccak(self.salt + repr(call).encode()))
+                self.head = api.ClientHead(len(self.blocks), hashes, 10**9, receipts)
+        return self.head
+
+    def _run(self, transactions: list[Transaction], nonces: Counter[bytes]) -> tuple[api.ClientReceipt, ...]:
+        for each in transactions:
+            assert each.nonce == nonces[each.sender]
+            nonces[each.sender] += 1
+        return tuple(api.ClientReceipt(each.hash, each.data != REVERT, (), b"") for each in transactions)
+
+
+async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation() -> None:
+    network = Network(gamma := Executor(client := NonceClient()))
+    reasons = await network.settle(
+        network.plain(make(ALICE, 0, data=REVERT), make(ALICE, 5), make(CAROL), make(ALICE, 1)),
+        network.bundle(make(BOB, 0), make(ALICE, 2, data=REVERT)),
+        network.bundle(make(BOB, 0), make(ALICE, 2)),
+        network.bundle(make(BOB, 0), make(ALICE, 2)),
+        network.bundle(make(CAROL)),
+        network.bundle(make(BOB, 1, max_fee_per_gas=1)),
+        network.bundle(make(BOB, 1, value=10**18 - 10**15)),
+        network.bundle(make(BOB, 1)),
+    )
+    codes = [reason.removeprefix("NO:gamma:").removesuffix("@legs[0]") for reason in reasons]
+    assert codes == ["", "REVERT@legs[1]", "", "NONCE", "NOT_EOA", "UNDERPRICED", "INSUFFICIENT", ""]
+    assert (len(client.blocks), client.nonces) == (1, {ALICE: 3, BOB: 2})
+    assert sum(isinstance(each, api.SimulateBlock) for each in gamma.calls) == 2
+    assert (gamma.cursor.certified, gamma.cursor.certified_hash) == (1, client.head.hash)
+    assert (gamma.engine.disputes, gamma.session.cached_results) == ((), 0)
+
+
+async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
+    network = Network(gamma := Executor(client := NonceClient()))
+    first, plain = network.bundle(make(BOB, gas=5_000_000)), network.plain(make(ALICE, gas=4_000_000))
+    network.tick(first, plain)
+    network.tick()
+    network.tick(late := network.bundle(make(BOB, 1)))
+    (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictAttestation)]
+    assert (vote.bundle_id, gamma.cursor.sealed) == (first.id, 0)
+    network.certify(vote)
+    second = network.validator.time_ms // 1_000
+    network.certify(*await gamma.run())
+    await network.settle()
+    assert network.reasons[late.id] == ""
+    assert [(len(each.transactions), each.timestamp) for each in client.blocks] == [(1, second - 2), (2, second)]
+    assert client.blocks[1].extra_data == (3).to_bytes(8) + bytes(4)
+
+
+async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_others_have_certified() -> None:
+    network = Network(Executor(good := NonceClient()), slow := Executor(client := NonceClient()))
+    client.is_down = True
+    for nonce in range(3):
+        await network.settle(network.bundle(make(ALICE, nonce)))
+    network.tick(network.bundle(make(ALICE, 3)))
+    assert (await slow.run(), slow.attester.get_status().client_error) == ([], "down")
+    client.is_down = False
+    assert any(isinstance(each, VerdictAttestation) for each in await slow.run())
+    assert (client.head, slow.session.error) == (good.head, None)
+
+
+async def test_A37_executor_that_lacks_certified_blocks_asks_for_them() -> None:
+    network = Network(Executor(good := NonceClient()), slow := Executor(client := NonceClient()))
+    client.is_down = True
+    for nonce in range(MAX_HELD_BLOCKS + 1):
+        await network.settle(network.plain(make(ALICE, nonce)))
+    client.is_down = False
+    await slow.run(2)
+    assert slow.calls[-1] == api.FetchBlocks(MAX_HELD_BLOCKS + 1, good.head.hash)
+
+
+async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_again_after_a_restart() -> None:
+    network = Network(gamma := Executor(NonceClient()))
+    network.tick(network.bundle(make(data=REVERT)))
+    (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictAttestation)]
+    network.certify(falsify(vote))
+    network.tick()
+    assert not any(isinstance(each, RootAttestation) and each.height == 3 for each in await gamma.run())
+    assert [each.offence for each in gamma.engine.disputes] == ["a false YES"]
+    gamma.restart()
+    await gamma.run()
+    assert gamma.engine.is_frozen(GAMMA)
+
+
+async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_executor() -> None:
+    network = Network(good := Executor(NonceClient()), bad := Executor(NonceClient(b"other")))
+    await network.settle(network.plain(make()))
+    assert (good.engine.disputes, good.engine.is_frozen(GAMMA), bad.engine.is_frozen(GAMMA)) == ((), False, True)
+
+
+async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
+    network, sizes = Network(gamma := Executor(client := NonceClient())), []
+    for start in range(0, 10_000, 250):
+        network.tick()  # The gas budget refills.
+        await network.settle(network.plain(*[make(ALICE, start + each, gas=21_000) for each in range(250)]))
+        sizes.append(len(gamma.engine.get_state(GAMMA)))
+    assert (client.nonces[ALICE], len(set(sizes))) == (10_000, 1)
+
+
+def test_A13_timeout_suspends_a_client_rollup_only_after_two_seconds() -> None:
+    network = Network()
+    for step_ms in (99, 100):
+        network.tick(bundle := network.bundle(make(), within=20))
+        for _ in range(20):
+            network.add(step_ms=step_ms)
+        assert (network.reasons[bundle.id], network.validator.is_suspended(GAMMA)) == ("TIMEOUT:gamma", step_ms == 100)
+
+
+def test_A36_transaction_from_the_courier_is_rejected() -> None:
+    leg = make_plain_leg(GAMMA, [sign_transaction(make(COURIER), COURIER_KEY)], make_payer(0))
+    checked = check_item(Network().sign(leg, decide_within=0).item_bytes, GENESIS.item_rules, VERIFY)
+    assert isinstance(checked, Rejection)
+    assert checked.reason is Reason.BAD_SIGNATURE
