@@ -118,7 +118,7 @@ nav:
       - specs/evm.md
       - specs/wrappers.md
       - specs/directory.md
-      - specs/execution-api.md
+      - specs/execution-clients.md
       - specs/objects.md
       - specs/messages.md
       - specs/p2p.md

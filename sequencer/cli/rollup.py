@@ -251,6 +251,29 @@ def _is_changing(rollup: ListedRollup, seat: int) -> bool:
     return rollup.seats[seat].public_key != rollup.seats[seat].next_public_key
 
 
+@app.command("genesis")
+def print_genesis(
+    home: Annotated[Path, Option(metavar="DIR", help="The home of one of the rollup's executors.")],
+    flags: Annotated[bool, Option("--flags", help="Print the flags that geth needs instead.")] = False,
+    passphrase_file: PassphraseFile = None,
+) -> None:
+    """Print the genesis.json with which `geth init` prepares an executor's own geth."""
+    from sequencer.api.keys import read_passphrase
+    from sequencer.node.executor.client_genesis import make_client_genesis
+    from sequencer.node.executor.geth import list_required_flags
+    from sequencer.node.home.home import read_home
+    from sequencer.vm.client.vm import get_block_gas_limit
+
+    node = read_home(home, read_passphrase(passphrase_file))
+    rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup) if node.keys.executor else None
+    if rollup is None or not rollup.has_execution_client:
+        raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM client")
+    if flags:
+        print(*list_required_flags(get_block_gas_limit(rollup)))
+    else:
+        print_json(make_client_genesis(node.genesis, rollup))
+
+
 @app.command("list")
 def list_rollups(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
     """List the rollups and their seats, including the changes that wait for the end of the epoch."""

@@ -79,14 +79,18 @@ class ExecutionSession:
     def rebind(self, engine: ExecutionEngine) -> None:
         """Switch to the engine that was rebuilt after state sync (R2)."""
         self._engine = engine
-        vm = engine.create_vms().get(self._rollup)
-        self._verdicts: VerdictCache = vm.verdicts if isinstance(vm, ClientVM) else {}
+        self._verdicts: VerdictCache = {}
         self._cursor = Cursor()
         self.on_executed()
 
     @property
     def _state(self) -> StateTree:
         return self._engine.get_state(self._rollup)
+
+    @property
+    def _is_active(self) -> bool:
+        """Whether the rollup has started and is not frozen."""
+        return self._rollup in self._engine.local_rollups and not self._engine.is_frozen(self._rollup)
 
     @property
     def cached_results(self) -> int:
@@ -101,7 +105,7 @@ class ExecutionSession:
     @property
     def final_number(self) -> int | None:
         """The client's last block, or None while the client is unavailable or the rollup is frozen."""
-        return None if self._head is None or self._engine.is_frozen(self._rollup) else self._head.number
+        return None if self._head is None or not self._is_active else self._head.number
 
     @property
     def is_ready(self) -> bool:
@@ -115,7 +119,7 @@ class ExecutionSession:
     def on_executed(self) -> None:
         """Note the blocks that the log has sealed, and discard the verdicts on decided bundles."""
         self._missing: Digest | None = None
-        if self._engine.is_frozen(self._rollup):
+        if not self._is_active:
             return
         sealed, self._cursor = self._cursor.sealed, read_cursor(self._state)
         first = max(sealed, self._cursor.certified, self._cursor.sealed - MAX_HELD_BLOCKS) + 1
@@ -128,7 +132,9 @@ class ExecutionSession:
 
     def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
         """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
-        self._missing, self._statuses = vm.missing if isinstance(vm, ClientVM) else None, statuses
+        self._missing, self._statuses = None, statuses
+        if isinstance(vm, ClientVM):  # The engine replaces the cache when the set of rollups changes.
+            self._missing, self._verdicts = vm.missing, vm.verdicts
 
     def on_response(self, response: ExecutionClientResponded) -> None:
         """Process the result of the call in flight, or an error that arrived while there was none."""
@@ -165,7 +171,7 @@ class ExecutionSession:
     def _audit(self) -> None:
         """Compare the client's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
         head, cursor = self._head, self._cursor
-        if head is None or self._engine.is_frozen(self._rollup):
+        if head is None or not self._is_active:
             return
         if cursor.certified and self._hashes.get(cursor.certified) not in (None, cursor.certified_hash):
             self._freeze(cursor.certified_hash, "false roots", f"block {cursor.certified} has another certified hash")
@@ -186,7 +192,7 @@ class ExecutionSession:
 
     def poll(self) -> ExecutionCall | None:
         """Return the next call, if one is due and none is in flight."""
-        if self._call is not None or self._engine.is_frozen(self._rollup):
+        if self._call is not None or not self._is_active:
             return None
         self._call = self._choose_call()
         return self._call

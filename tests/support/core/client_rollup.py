@@ -82,7 +82,8 @@ class Executor:
             if (call := self.session.poll()) is None:
                 break
             self.calls.append(call)
-            assert (result := await self.client(call)) is not None
+            result = await self.client(call)
+            assert result is not None
             self.attester.on_execution_response(ExecutionClientResponded(call, result))
         return signed
 

@@ -185,12 +185,10 @@ def _(s: Scenario) -> None:
     _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
 
 
-@WRAPPERS.case("a timeout suspends a client rollup only after 2 s", "A13.1")
+@WRAPPERS.case("a timeout suspends a client rollup that has had its assumption for 2 s", "A13.1")
 def _(s: Scenario) -> None:
     _wrap(s, _pay(CLIENT), within=6, expect="TIMEOUT:client")
     s.advance(7)
-    _wrap(s, _pay(CLIENT), within=60, expect="TIMEOUT:client")
-    s.advance(61)
     _wrap(s, _pay(CLIENT), expect="SUSPENDED:client")
 
 

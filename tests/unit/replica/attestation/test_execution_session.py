@@ -134,7 +134,7 @@ async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     for start in range(0, 10_000, 250):
         network.tick()  # The gas budget refills.
         await network.settle(network.plain(*[make(ALICE, start + each, gas=21_000) for each in range(250)]))
-        sizes.append(len(gamma.engine.get_state(GAMMA)))
+        sizes.append(len(gamma.engine.get_state(GAMMA).get_entries()))
     assert (client.nonces[ALICE], len(set(sizes))) == (10_000, 1)
 
 
