@@ -17,7 +17,7 @@ from sequencer.sdk.errors import ClientError
 PAGE_TIMEOUT_SECONDS = 60
 
 PageSource: TypeAlias = Callable[[int, int], Awaitable[Sequence[bytes]]]
-"""Returns another executor's `PayloadStore.read_page`."""
+"""Returns another executor's `payloads.read_page`."""
 
 
 async def download_payloads(

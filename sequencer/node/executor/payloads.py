@@ -8,7 +8,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -143,19 +143,6 @@ class PayloadStore:
             query = "SELECT hash FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number"
             return [self._genesis_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
 
-    def read_page(self, first: int, last: int) -> list[bytes]:
-        """Return encoded blocks in descending order from `last` towards `first`, until a page is full."""
-        if not first <= last <= self.last_number:
-            return []
-        page, size = list[bytes](), 0
-        with self._transaction() as database:
-            query = "SELECT payload FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number DESC LIMIT ?"
-            for (data,) in database.execute(query, (first, last, MAX_PAGE_PAYLOADS)):
-                page.append(data)
-                if (size := size + len(data)) >= MAX_PAGE_BYTES:
-                    break
-        return page
-
     def stage(self, blocks: Sequence[tuple[Payload, Digest]]) -> None:
         """Keep verified blocks, each with its hash, until their ancestors have arrived."""
         with self._transaction() as database:
@@ -169,3 +156,21 @@ class PayloadStore:
             database.execute(query, (self.last_number, last))
             database.execute("DELETE FROM staged")
         self.last_number = last
+
+
+def read_page(path: Path, first: int, last: int) -> list[bytes]:
+    """Return encoded blocks from the file of a `PayloadStore`, in descending order from `last`, until a page is full.
+
+    This has a connection of its own, so requests of other executors never delay a block.
+    """
+    page, size = list[bytes](), 0
+    if not path.exists() or not first <= last < 2**63:
+        return page
+    query = "SELECT number, payload FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number DESC LIMIT ?"
+    with suppress(sqlite3.OperationalError), closing(sqlite3.connect(path)) as database:
+        for number, data in database.execute(query, (first, last, MAX_PAGE_PAYLOADS)):
+            if number != last - len(page) or size >= MAX_PAGE_BYTES:
+                break
+            page.append(data)
+            size += len(data)
+    return page

@@ -24,7 +24,7 @@ from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth, format_call, list_required_flags
 from sequencer.node.executor.geth_process import PID_FILE, GethProcess
 from sequencer.node.executor.payload_transfer import PageSource, download_payloads
-from sequencer.node.executor.payloads import PayloadStore
+from sequencer.node.executor.payloads import PayloadStore, read_page
 from sequencer.protocol import codec
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, Message
@@ -64,7 +64,7 @@ class Client:
         return result.message
 
     async def read_page(self, first: int, last: int) -> list[bytes]:
-        return self.store.read_page(first, last)
+        return read_page(self.path.with_suffix(".sqlite"), first, last)
 
 
 @asynccontextmanager

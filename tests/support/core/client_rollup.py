@@ -20,8 +20,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attester import Attester
-from sequencer.replica.config import ExecutorIdentity
+from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.testing.devnet.genesis.evm_genesis import make_evm_state
 from sequencer.vm.client.blocks import Cursor, read_cursor
 from tests.support.core import executors
@@ -45,7 +44,7 @@ Client = Callable[[ExecutionCall], Awaitable[ExecutionCallResult | None]]
 
 def make(sender: bytes = ALICE, nonce: int = 0, **fields: Any) -> Transaction:
     """Return an unsigned transaction, by default a payment on gamma."""
-    defaults = {"chain_id": CHAINS[GAMMA], "gas": 100_000, "to": BOB, "max_fee_per_gas": 10**10}
+    defaults: dict[str, Any] = {"chain_id": CHAINS[GAMMA], "gas": 100_000, "to": BOB, "max_fee_per_gas": 10**10}
     return Transaction(sender=sender, nonce=nonce, **defaults | fields)
 
 
