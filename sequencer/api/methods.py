@@ -135,6 +135,14 @@ class EntriesParams(StrictStruct, frozen=True):
     after: Text | None = None
 
 
+class RollupStateParams(StrictStruct, frozen=True):
+    """Selects the newest snapshot at or below `height`, or else the oldest, and a part of the encoded state."""
+
+    height: U64
+    offset: U64 | None = None
+    """The position of the first byte. Without it, the response has no data."""
+
+
 class AccountParams(StrictStruct, frozen=True):
     """Selects a payer."""
 
@@ -296,6 +304,8 @@ GET_BLOCKS = Method("seq_getBlocks", BlocksParams, results.BlocksResponse, (Erro
 """Returns up to 100 consecutive blocks. The page ends early at the latest height or the response size limit."""
 GET_STATE = Method("seq_getState", StateParams, results.StateResponse, _STATE_ERRORS)
 """Returns the value of a state key without a proof, by default at the latest height."""
+GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, results.RollupStateResponse, (ErrorCode.NOT_FOUND,))
+"""Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
 GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(

@@ -424,6 +424,18 @@ class EntriesResponse(Struct, frozen=True):
     next: str | None
 
 
+class RollupStateResponse(Struct, frozen=True):
+    """An executor's signed state root at the height of one of its snapshots, and a part of that state (A49)."""
+
+    height: U64
+    root: Hex32
+    executor: Hex32
+    signature: Hex
+    size: U64
+    """The length of the encoded state in bytes."""
+    data: Hex
+
+
 class AccountResponse(Struct, frozen=True):
     """A payer's fee balance, and the next sequence number of each of its 16 channels."""
 

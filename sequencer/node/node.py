@@ -31,6 +31,7 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.client_runner import check_client
 from sequencer.node.executor.client_services import run_client_services
+from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError
@@ -253,6 +254,7 @@ async def _run_services(
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(core, store, publisher, get_rules, verify_ed25519, registry, network.coalesce, hooks.get_time_ns)
+    driver.fetch_rollup_state = StateFetcher(config.executor, log).fetch
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(replica, driver, store, network, followers, counters))
     bridge = BridgeService(home, replica, store, registry, log)
@@ -280,6 +282,7 @@ async def _run_services(
         locate=directory.locate,
         get_peer_name=router.get_name,
         archive=store.archive,
+        offer_state=None if identity is None else StateServer(genesis.chain_id, identity, store).get,
     )
     evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns)
     async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:

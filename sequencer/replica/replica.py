@@ -351,6 +351,8 @@ class Replica:
                 _append(effects, self._services.block_server.on_batches_loaded(event))
             case events.EpochChangesLoaded():
                 _append(effects, self._services.block_server.on_epoch_changes_loaded(event))
+            case events.RollupStateFetched():
+                self._step_loop.sync.on_rollup_state(event)
             case events.KeysAdded(keys):
                 self._on_keys_added(keys, effects, now)
             case events.SnapshotLoaded():

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import InstallSnapshot
 from sequencer.protocol.host.events import (
@@ -25,6 +26,7 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.replica.sync.state_sync import FetchedSnapshot
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.registry import BUILTIN_VMS
@@ -35,12 +37,30 @@ MAX_DEFERRED_BYTES = 128 << 20
 """The limit on their bulk payloads. A dropped batch is fetched when it is needed (L6)."""
 
 
+def restore_fetched(
+    fetched: FetchedSnapshot, genesis: Genesis, vms: Mapping[str, VMDefinition] = BUILTIN_VMS
+) -> ExecutionEngine:
+    """Verify a downloaded snapshot, and return its engine, which executes no external rollup.
+
+    Raises:
+        StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
+    """
+    verify_snapshot(fetched.data, fetched.manifest.commitment)
+    engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms)
+    # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
+    if engine.take_snapshot() != fetched.data:
+        raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")
+    return engine
+
+
 class SnapshotInstaller:
     """Holds the verified state and the deferred events during an installation."""
 
     def __init__(self) -> None:
         self.engine: ExecutionEngine | None = None
         """The engine loaded from the snapshot, or None if no installation is in progress."""
+        self.recovery: RollupRecovery | None = None
+        """Set while an executor downloads its rollup, before the installation begins (A49)."""
         self.events_dropped = 0
         self.deferred_messages = 0
         """The number of deferred events that count towards `MAX_DEFERRED_MESSAGES`."""
@@ -54,21 +74,10 @@ class SnapshotInstaller:
         """Whether an installation is in progress."""
         return self.engine is not None
 
-    def begin(
-        self, fetched: FetchedSnapshot, genesis: Genesis, vms: Mapping[str, VMDefinition] = BUILTIN_VMS
-    ) -> InstallSnapshot:
-        """Verify the snapshot and return the effect that installs it.
-
-        Raises:
-            StoreError: The snapshot does not match the certified commitment or is not canonically encoded.
-        """
-        verify_snapshot(fetched.data, fetched.manifest.commitment)
-        engine = ExecutionEngine.restore(genesis, fetched.data, fetched.manifest.header, vms=vms)
-        # Accepting a non-canonical encoding would make the peers that offer the canonical one look faulty.
-        if engine.take_snapshot() != fetched.data:
-            raise StoreError(f"snapshot of height {fetched.manifest.height}: the encoding is not canonical")
+    def begin(self, engine: ExecutionEngine, manifest: SnapshotManifest, snapshot: bytes) -> InstallSnapshot:
+        """Return the effect that installs a verified snapshot, from which `engine` was restored."""
         self.engine = engine
-        return InstallSnapshot(fetched.manifest, fetched.data)
+        return InstallSnapshot(manifest, snapshot)
 
     def defer(self, event: Event) -> None:
         """Queue an event until the installation ends.

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host import effects as out
+from sequencer.protocol.host.events import RollupStateFetched
 from sequencer.protocol.light.trust import get_trusting_period_ms
 from sequencer.protocol.primitives import Height, Instant, get_earliest
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.epoch_components import EpochComponents
+from sequencer.replica.snapshot_installer import restore_fetched
 from sequencer.replica.sync.block_sync import MIN_BLOCKED_MS
-from sequencer.replica.sync.state_sync import SnapshotNeed
+from sequencer.replica.sync.rollup_recovery import RollupRecovery
+from sequencer.replica.sync.state_sync import FetchedSnapshot, SnapshotNeed
 
-EXECUTOR_TOO_FAR_BEHIND = (
-    "cannot sync: peers have pruned the next block, and their snapshots omit this rollup; "
-    "add an archive node to p2p.seeds in config.toml"
-)
-"""The sync status of an executor that was offline for longer than peers retain blocks (A9, L7)."""
 ARCHIVE_TOO_FAR_BEHIND = (
     "cannot sync: peers have pruned the next block, and an archive node skips none; add another archive node to "
     "p2p.seeds in config.toml, or sync with storage.archive = false and then start the history from there"
@@ -35,6 +35,7 @@ class SyncScheduler:
         self._blocked_since_ms: int | None = None
         """The time since which finalized blocks have been waiting for missing headers, batches or shares."""
         self._inferred_height: Height = 0
+        self._fetched_state: StateTree | str | None = None
 
     def poll(self, effects: list[out.Effect], now: Instant) -> None:
         """Request a snapshot or finalized blocks if the node is behind (R2)."""
@@ -81,15 +82,46 @@ class SyncScheduler:
         """
         epoch, services = self._epoch, self._services
         for fetched in services.state_sync.output.fetched.drain():
-            # Installing rebuilds the components, which would clear an alarm (C2).
-            if fetched.manifest.height <= epoch.pipeline.supplied_height or epoch.guard.alarm is not None:
+            if self._is_unneeded(fetched):
                 services.state_sync.on_unneeded(now)
                 continue
             try:
-                effects.append(services.installer.begin(fetched, epoch.config.genesis, epoch.config.vms))
+                engine = restore_fetched(fetched, epoch.config.genesis, epoch.config.vms)
             except StoreError as error:
                 services.state_sync.on_invalid(fetched, str(error), now)
+                continue
+            if epoch.config.executor is None:
+                effects.append(services.installer.begin(engine, fetched.manifest, fetched.data))
+                continue
+            recovery = RollupRecovery(epoch.config, fetched, engine, epoch.engine)
+            if recovery.requirement is not None:
+                services.installer.recovery = recovery
+                effects.append(out.FetchRollupState(recovery.requirement))
+            else:
+                effects.append(self._install_with_rollup(recovery, None))
+        if self._fetched_state is not None and (waiting := services.installer.recovery) is not None:
+            result, self._fetched_state, services.installer.recovery = self._fetched_state, None, None
+            if isinstance(result, str):
+                services.state_sync.on_incomplete(result, now)
+            elif self._is_unneeded(waiting.fetched):
+                services.state_sync.on_unneeded(now)
+            else:
+                effects.append(self._install_with_rollup(waiting, result))
         effects.extend(services.state_sync.output.bans.drain())
+
+    def on_rollup_state(self, fetched: RollupStateFetched) -> None:
+        """Keep the result of a download until `install_snapshot`."""
+        self._fetched_state = fetched.result
+
+    def _is_unneeded(self, fetched: FetchedSnapshot) -> bool:
+        # Installing rebuilds the components, which would clear an alarm (C2).
+        return fetched.manifest.height <= self._epoch.pipeline.supplied_height or self._epoch.guard.alarm is not None
+
+    def _install_with_rollup(self, recovery: RollupRecovery, state: StateTree | None) -> out.InstallSnapshot:
+        config, manifest = self._epoch.config, recovery.fetched.manifest
+        snapshot = recovery.make_snapshot(state)
+        engine = ExecutionEngine.restore(config.genesis, snapshot, manifest.header, config.external_rollups, config.vms)
+        return self._services.installer.begin(engine, manifest, snapshot)
 
     def _update_blocked_since(self, now: Instant) -> None:
         if self._epoch.consensus.is_finalized_chain_complete:
@@ -131,15 +163,15 @@ class SyncScheduler:
     def _find_snapshot_need(self) -> SnapshotNeed:
         """Return whether the node should run state sync, and why (R2).
 
-        A node never does so after an alarm. Neither does an executor, because validators' snapshots omit the state of
-        its external rollup (A9), nor an archive node. It also needs a committee that it trusts (E13).
+        A node never does so after an alarm. Neither does an archive node, and an executor only if it must, because
+        it may depend on the other executors (A49). It also needs a committee that it trusts (E13).
         """
         if self._services.follower.is_before_trust or self._services.state_sync.first_trusted_epoch is None:
             return SnapshotNeed.NONE
-        need = self._compute_need()
-        is_disabled = need is not SnapshotNeed.NONE and (
-            self._epoch.config.external_rollups or self._epoch.config.is_archive or self._epoch.guard.alarm is not None
-        )
+        need, config = self._compute_need(), self._epoch.config
+        if need is SnapshotNeed.FAR_BEHIND and config.executor is not None:
+            return SnapshotNeed.NONE
+        is_disabled = config.is_archive or self._epoch.guard.alarm is not None
         return SnapshotNeed.NONE if is_disabled else need
 
     def _compute_need(self) -> SnapshotNeed:
@@ -155,8 +187,8 @@ class SyncScheduler:
         """Return the progress or last failure of state sync in readable form, if there is any."""
         config = self._epoch.config
         is_stuck = self._services.block_sync.lacks_source(self._epoch.pipeline.supplied_height)
-        if is_stuck and (config.external_rollups or config.is_archive) and self._epoch.guard.alarm is None:
-            return EXECUTOR_TOO_FAR_BEHIND if config.external_rollups else ARCHIVE_TOO_FAR_BEHIND
+        if is_stuck and config.is_archive and self._epoch.guard.alarm is None:
+            return ARCHIVE_TOO_FAR_BEHIND
         if self._services.follower.is_before_trust:
             return f"fetching epoch changes up to sync.trust, now at epoch {self._services.follower.epoch}"
         if self._services.state_sync.first_trusted_epoch is None and is_stuck:

@@ -157,6 +157,9 @@ class InMemoryBackend:
     async def read_state(self, height: int, rollup: int, key: str) -> StateReading:
         return self.get_executed_state(rollup).read_state(height, rollup, key)
 
+    async def get_rollup_state(self, height: int) -> None:
+        return None
+
     async def list_entries(self, height: int, rollup: int, prefix: str) -> StateListing:
         return self.get_executed_state(rollup).list_entries(height, rollup, prefix)
 

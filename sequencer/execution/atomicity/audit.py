@@ -114,7 +114,8 @@ class Auditor:
             offence = "a false reason"
         else:
             return True
-        self._report(self._verdicts[certified.bundle_id][certified.assumption], offence, freezes=is_committed)
+        if certificate := self._verdicts.get(certified.bundle_id, {}).get(certified.assumption):
+            self._report(certificate, offence, freezes=is_committed)  # State sync skips the certificates of its blocks.
         return False
 
     def keep_certificate(self, bundle_id: Digest, assumption: Digest) -> None:

@@ -469,8 +469,17 @@ class Coordinator:
         self, item: PendingItem, outcome: BundleOutcome, fee: int, outputs: Sequence[Outputs | None]
     ) -> None:
         item.status = outcome.status
+        self._record_change(item)
         self._decisions.add(item, outcome, fee, outputs)
         self._notify_dependents(item)
+
+    def _record_change(self, item: PendingItem) -> None:
+        """Note which external rollups a decision has changed, so that their executors know it after state sync."""
+        sources = () if item.message is None or item.message.is_deposit else (item.message.source,)
+        for rollup in (*item.participants, *sources):
+            was_queued = rollup in self._config.client_rollups and item.id in self._table.items
+            if self._config.is_external[rollup] and (item.status is Status.COMMIT or was_queued):
+                self._system.set(system_state.make_changed_key(rollup), self._block.height)
 
     def _compute_fee(self, item: PendingItem, bundle: Bundle, outcome: BundleOutcome) -> int:
         """Return the fee apart from state growth. A bundle that lacks a verdict does not pay for execution (A17)."""

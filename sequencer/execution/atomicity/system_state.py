@@ -132,3 +132,8 @@ def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> N
 def make_certified_key(rollup: RollupId) -> str:
     """Return the key of a rollup's latest certified height."""
     return f"certified/{rollup}"
+
+
+def make_changed_key(rollup: RollupId) -> str:
+    """Return the key of the latest height at which an external rollup's state may have changed (A49)."""
+    return f"changed/{rollup}"

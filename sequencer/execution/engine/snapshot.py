@@ -4,8 +4,8 @@ A snapshot contains up to 1,024 recent commitments with their outcomes, the root
 system and the embedded rollups, and the unresolved items. `read_snapshot` checks all of these against the commitments.
 A snapshot from a peer must first pass `verify_snapshot`, which ties it to a certified commitment.
 
-An executor's snapshot also contains the state of its external rollup. No commitment covers that state, so only the node
-that wrote it may use it.
+An executor's snapshot also contains the state of its external rollup. No commitment covers that state, so other
+executors get it apart from the snapshot, with signatures (A49).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import islice, pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
-from msgspec import Meta
+from msgspec import Meta, Raw, msgpack
 
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
@@ -71,6 +71,10 @@ class _WireExternal(WireStruct, frozen=True):
     """Serves to detect corruption. It is None if the rollup is frozen."""
     state: _StateEntries
     audit: AuditRecord
+
+
+class _WireState(WireStruct, frozen=True):
+    entries: _StateEntries
 
 
 class _WireSnapshot(WireStruct, frozen=True, tag=SNAPSHOT_FORMAT, tag_field="format"):
@@ -160,6 +164,20 @@ def read_snapshot(data: bytes, header: BlockHeader, genesis: Genesis) -> EngineS
     if problem is not None:
         raise StoreError(f"snapshot of height {header.height}: {problem}")
     return snapshot
+
+
+def extract_external_state(snapshot: bytes, rollup: RollupId) -> tuple[Digest, bytes] | None:
+    """Return the root and the encoded entries of a rollup from an executor's own snapshot, unless it is frozen."""
+    fields = msgpack.decode(snapshot, type=list[Raw])
+    for each, root, entries, _ in msgpack.decode(fields[-1], type=list[tuple[int, bytes | None, Raw, Raw]]):
+        if each == rollup and root is not None:
+            return root, bytes(entries)
+    return None
+
+
+def decode_state(data: bytes) -> StateTree:
+    """Build a tree from entries that `extract_external_state` has returned, or raise `DecodeError`."""
+    return _load_state(decode(b"\x91" + data, _WireState, "state").entries, "state")
 
 
 def _find_problem(snapshot: EngineSnapshot, header: BlockHeader, genesis: Genesis) -> str | None:

@@ -151,6 +151,10 @@ class ExecutionConfig:
 
     rollup: str = ""
     """The external rollup that this node executes and attests to."""
+    peers: tuple[str, ...] = ()
+    """The RPC URLs of the rollup's other executors. After a long outage, this node downloads the state from them."""
+    trust_peers: bool = False
+    """Whether to accept such a state from one peer, although it lacks the signatures of a majority of the executors."""
     behaviour: str = ""
     """On a devnet, "false-attestations" makes the executor Byzantine."""
     rpc_url: str = ""
@@ -163,6 +167,8 @@ class ExecutionConfig:
     """The file that geth's --authrpc.jwtsecret names. A relative path starts at the home."""
 
     def __post_init__(self) -> None:
+        if not all(re.fullmatch(r"https?://[^\s/]+(/\S*)?", url) for url in self.peers):
+            raise ValueError('peers: expected URLs such as "http://10.0.0.2:8600"')
         if self.behaviour not in ("", *BEHAVIOURS):
             raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
         for name, url in (("rpc_url", self.rpc_url), ("engine_url", self.engine_url)):

@@ -26,6 +26,7 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.rollup_state import StateOffer
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import SubmissionResult
@@ -100,6 +101,9 @@ class RpcBackend(Protocol):
 
     async def read_state(self, height: Height, rollup: RollupId, key: str) -> StateReading:
         """Return a key's value after a recent or archived height, or raise `HeightNotRetainedError`."""
+
+    async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        """Return the encoded state of the rollup that this node executes, from a snapshot near a height (A49)."""
 
     async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
         """Like `read_state`, for all keys with a prefix. This scans the whole state."""

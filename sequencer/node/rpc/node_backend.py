@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from sequencer.protocol.chain.epoch_change import EpochChange
     from sequencer.protocol.chain.evidence import Evidence
     from sequencer.protocol.chain.genesis import Genesis
+    from sequencer.protocol.chain.rollup_state import StateOffer
     from sequencer.protocol.committee import Committee, Validator
     from sequencer.protocol.items.cross_rollup import MessageDelivery
     from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
@@ -100,7 +101,9 @@ class NodeBackend:
         get_peer_name: Callable[[int], str] = str,
         l1_reader: L1Reader | None = None,
         archive: Archive | None = None,
+        offer_state: Callable[[Height], tuple[StateOffer, bytes] | None] | None = None,
     ) -> None:
+        self._offer_state = offer_state
         self._archive = archive
         self._l1_reader = l1_reader
         self._locate = locate
@@ -298,6 +301,9 @@ class NodeBackend:
         except HeightNotRetainedError as error:
             state = await self._open_archived(height, rollup, error)
         return StateReading(height, state.resolved_height, await self._read(state.get, key))
+
+    async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        return None if self._offer_state is None else await self._read(self._offer_state, height)
 
     async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
         try:

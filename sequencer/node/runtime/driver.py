@@ -27,6 +27,7 @@ from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificat
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.effects import (
     BanPeer,
@@ -35,6 +36,7 @@ from sequencer.protocol.host.effects import (
     CheckItems,
     Continue,
     Effect,
+    FetchRollupState,
     InstallSnapshot,
     LoadBatches,
     LoadBlocks,
@@ -58,6 +60,7 @@ from sequencer.protocol.host.events import (
     Event,
     ItemsChecked,
     ItemsSubmitted,
+    RollupStateFetched,
     SnapshotInstalled,
     TimerFired,
 )
@@ -67,6 +70,7 @@ from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.state.state_tree import StateTree
 
 MAX_TURN_EVENTS = 64
 MAX_TURN_MS = 10
@@ -150,6 +154,8 @@ class Driver:
     ) -> None:
         self.call_client: Callable[[ExecutionCall], None] | None = None
         """Must be set before `run` if the replica has an execution client."""
+        self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[StateTree | str]] | None = None
+        """Must be set before `run` on an executor."""
         self.event_queue = EventQueue()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
@@ -311,6 +317,8 @@ class Driver:
             case InstallSnapshot(manifest):
                 self._sink.on_installed(manifest.commitment)
                 self._start(self._recover)
+            case FetchRollupState(requirement):
+                self._start(self._fetch_rollup_state, requirement)
             case SaveSnapshot():
                 if not self._snapshots:
                     self._start(self._save_snapshot)
@@ -351,6 +359,10 @@ class Driver:
         """Reload the replica's state from the store after a snapshot from peers was installed (R2)."""
         recovery = await trio.to_thread.run_sync(self._store.load)
         self.event_queue.put_nowait(SnapshotInstalled(recovery))
+
+    async def _fetch_rollup_state(self, requirement: StateRequirement) -> None:
+        assert self.fetch_rollup_state is not None
+        self.event_queue.put_nowait(RollupStateFetched(await self.fetch_rollup_state(requirement)))
 
     async def _save_snapshot(self) -> None:
         # Snapshots have their own thread, so that a large one cannot delay writing a vote.

@@ -93,7 +93,7 @@ EPOCH_DIRECTORY = "epochs"
 EVIDENCE_FILE = "evidence.log"
 LOCK_FILE = "lock"
 FORMAT_FILE = "store_format"
-STORE_FORMAT = 2
+STORE_FORMAT = 3
 """The version of the frames in the block segments. Version 1 had no `FORMAT_FILE`."""
 ALARM_FILE = "alarm.txt"
 
@@ -201,6 +201,11 @@ class NodeStore:
         """Return the newest valid snapshot, the unbroken run of blocks above it, and the logged votes (R1)."""
         with self._write_lock, self._snapshot_lock, self._blocks.lock_index() as index:
             return self._load(index)
+
+    @property
+    def snapshot_heights(self) -> tuple[Height, ...]:
+        """The heights of the stored snapshots, in ascending order."""
+        return self._snapshots.heights
 
     def load_until(self, height: Height) -> RecoveredState:
         """Return the newest snapshot at or below a height and the stored blocks up to it, without repairing them."""

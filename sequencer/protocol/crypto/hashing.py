@@ -44,6 +44,7 @@ class Tag(bytes, enum.Enum):
     STATE_NODE = b"ssq-snod"
     STATE_KEY = b"ssq-skey"
     SNAPSHOT_CHUNK = b"ssq-snap"
+    ROLLUP_STATE = b"ssq-rsta"
     CLAIM = b"ssq-clam"
     RECIPIENTS = b"ssq-rcpt"
     ENCRYPTION_LABEL = b"ssq-labl"

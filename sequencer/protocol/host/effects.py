@@ -17,6 +17,7 @@ from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, Membership
 from sequencer.protocol.chain.evidence import Evidence
+from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.chain.snapshot import SnapshotManifest
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.host.executed_states import ExecutedStates
@@ -160,6 +161,13 @@ class InstallSnapshot:
 
     manifest: SnapshotManifest
     snapshot: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class FetchRollupState:
+    """Download this executor's rollup from the other executors (A49). The response is `RollupStateFetched`."""
+
+    requirement: StateRequirement
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +316,7 @@ Effect: TypeAlias = (
     | StoreEvidence
     | SaveSnapshot
     | InstallSnapshot
+    | FetchRollupState
     | CheckItems
     | LoadBlocks
     | LoadBatches

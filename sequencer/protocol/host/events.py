@@ -31,6 +31,7 @@ from sequencer.protocol.items.inbox import Segment
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
 from sequencer.protocol.primitives import Height, ValidatorId
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.protocol.state.state_tree import StateTree
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,6 +196,14 @@ class Continued:
     """The response to `Continue`. The replica executes the next slice of its backlog."""
 
 
+@dataclass(frozen=True, slots=True)
+class RollupStateFetched:
+    """The response to `FetchRollupState`."""
+
+    result: StateTree | str
+    """A state that meets the requirement, or else what went wrong and how to remedy it."""
+
+
 Event: TypeAlias = (
     PeerConnected
     | PeerDisconnected
@@ -209,6 +218,7 @@ Event: TypeAlias = (
     | SnapshotLoaded
     | SnapshotChunkLoaded
     | SnapshotInstalled
+    | RollupStateFetched
     | ExecutorVotesReceived
     | ExecutionClientResponded
     | L1EntriesFinalized

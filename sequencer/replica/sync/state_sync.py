@@ -111,7 +111,7 @@ class StateSyncOutput:
     """The results of state sync that the replica has not consumed yet."""
 
     fetched: OutputQueue[FetchedSnapshot] = field(default_factory=OutputQueue)
-    """At most one snapshot. The consumer must then call `on_installed`, `on_invalid` or `on_unneeded`."""
+    """At most one snapshot. The consumer must then call `on_installed`, or a method that ends the round."""
     bans: OutputQueue[BanPeer] = field(default_factory=OutputQueue)
 
 
@@ -262,6 +262,10 @@ class StateSync:
     def on_unneeded(self, now: Instant) -> None:
         """End the round because the replica no longer needs the snapshot."""
         self._end_round(now.mono_ms + self._pause_ms)
+
+    def on_incomplete(self, problem: str, now: Instant) -> None:
+        """Fail the round because this executor could not get its rollup's state (A49)."""
+        self._fail(problem, now)
 
     def on_invalid(self, fetched: FetchedSnapshot, problem: str, now: Instant) -> None:
         """Fail the round and ban the providers of a snapshot that failed verification."""

@@ -53,8 +53,8 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
     max_timeout_ms = 1_440 // (2 + max_faulty)
     # Attestations keep the chain busy, so the shortest timeout would double the cost of a run with executors.
     timeout_ms = min(rng.choice((250 if has_executors else 80, 250, 400)), max_timeout_ms)
-    # Short retention forces lagging validators to use state sync. Executors cannot, so their runs have it less often.
-    retain_heights = rng.choice((10_000 if has_executors else 6, 12, 10_000))
+    # Short retention forces lagging nodes to use state sync.
+    retain_heights = rng.choice((6, 12, 10_000))
     return replace(
         SIMULATION_PARAMETERS,
         view_timeout_base_ms=timeout_ms,

@@ -101,6 +101,12 @@ def _list_chunk_keys(state: State, number: int) -> list[str]:
     return list(takewhile(state.get, (f"client/item/{number}/{index}" for index in count())))
 
 
+def is_at_rest(state: State) -> bool:
+    """Return whether the state stays as it is until another item is admitted."""
+    cursor = read_cursor(state)
+    return cursor.last_taken == cursor.last_item and read_block(state, cursor.certified + 1) is None
+
+
 def add_item(state: Journal, item: Item) -> None:
     """Make an undecided item wait behind the others."""
     cursor = read_cursor(state)

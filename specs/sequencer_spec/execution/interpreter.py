@@ -130,6 +130,8 @@ class Interpreter:
         self.committed: dict[Digest, Height] = {}
         self._outcome_counts: Counter[Height] = Counter()
         self.suspended: dict[RollupId, Height] = {}
+        self.changed: dict[RollupId, Height] = {}
+        """The latest height at which each external rollup changed (A49)."""
         self.roots: dict[RollupId, RootAttestation] = {}
         """The latest certified roots of each external rollup."""
         self.frozen: dict[RollupId, Digest] = {}
@@ -170,6 +172,7 @@ class Interpreter:
         state |= self.inbox.entries | self.directory.entries
         state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
+        state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
         state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
         return {key: value for key, value in state.items() if value}
 
@@ -752,6 +755,10 @@ class Interpreter:
                 self.published += [(leg.rollup, leg.signer, data) for leg in legs for data in leg.entries]
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
+            sources = [entry.message.source] if entry.message and not entry.is_forced else []
+            self.changed |= dict.fromkeys(self.rollups.external.intersection([*entry.access, *sources]), self.height)
+        elif entry.is_deferred:
+            self.changed |= {each: self.height for each in entry.access if self.rollups.vms[each] == "client"}
         self._outcome_counts[self.height] += 1
         self.decided.append(entry)
         self.decisions.append(Decision(entry.item_id, entry.block.height, entry.index, status, reason, fee))

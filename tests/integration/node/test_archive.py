@@ -16,7 +16,7 @@ from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import change_setting, compute_peer_ids, read_home
 from sequencer.node.node import NodeHooks, run_node
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.replica.sync_scheduler import ARCHIVE_TOO_FAR_BEHIND, EXECUTOR_TOO_FAR_BEHIND
+from sequencer.replica.sync_scheduler import ARCHIVE_TOO_FAR_BEHIND
 from tests.integration.eth.conftest import LOGGER, ROLLUPS, EthNode, start_node
 from tests.support.core.evm import ALICE
 from tests.support.node_cluster import NodeCluster
@@ -112,7 +112,6 @@ async def test_R2_executor_and_new_archive_that_need_pruned_blocks_catch_up_from
 
     await cluster.start("gamma-0")
     await cluster.start_full_node("late", {"storage.archive": True})
-    await wait_for_status(executor, lambda status: status["sync_state"] == EXECUTOR_TOO_FAR_BEHIND)
     await wait_for_status(late, lambda status: status["sync_state"] == ARCHIVE_TOO_FAR_BEHIND)
 
     seed = compute_peer_ids(cluster.nodes[archive.name].home.keys)["open"]

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
+from sequencer.node.home.home import change_setting
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
-from sequencer.replica.sync_scheduler import EXECUTOR_TOO_FAR_BEHIND
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
 from tests.support.node_cluster import NAMES, NodeCluster
@@ -170,23 +171,65 @@ async def test_status_reports_which_rollups_a_node_executes(nursery: trio.Nurser
     nursery.cancel_scope.cancel()
 
 
-async def test_A9_L7_executor_that_needs_pruned_blocks_reports_that_it_cannot_sync(
+async def wait_until_pruned(cluster: NodeCluster, height: int) -> None:
+    with trio.fail_after(60):
+        while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+
+async def wait_for_problem(cluster: NodeCluster, name: str, text: str) -> None:
+    with trio.fail_after(60):
+        while text not in ((await get_status(cluster, name))["sync_state"] or ""):  # noqa: ASYNC110
+            await trio.sleep(0.05)
+
+
+async def restart_with_peers(cluster: NodeCluster, name: str, *peers: str) -> None:
+    await cluster.kill(name)
+    urls = [addresses.rpc for peer in peers if (addresses := cluster.nodes[peer].addresses)]
+    change_setting(cluster.get_home(name), "executor.peers", json.dumps(urls))
+    await cluster.start(name)
+
+
+async def test_A49_only_executor_returns_with_its_own_state_after_its_blocks_were_pruned(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    """The validators' snapshots do not contain its rollup's state."""
     cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:executors=1")
     await cluster.start("val0", "gamma-0")
-    await cluster.wait_for_height(3, "gamma-0")
+    assert (await send(cluster, "kv/before")).status is Status.COMMIT
+    await cluster.wait_for_height(await cluster.get_height("val0"), "gamma-0")
     await cluster.kill("gamma-0")
-    height = await cluster.get_height("val0")
-    with trio.fail_after(30):
-        while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:
-            await trio.lowlevel.checkpoint()
+    await wait_until_pruned(cluster, await cluster.get_height("val0"))
 
     await cluster.start("gamma-0")
 
-    with trio.fail_after(60):
-        while (status := await get_status(cluster, "gamma-0"))["sync_state"] != EXECUTOR_TOO_FAR_BEHIND:
-            await trio.lowlevel.checkpoint()
-    assert status["height"] <= height + 1
+    await cluster.wait_for_height(await cluster.get_height("val0"), "gamma-0")
+    assert await read(cluster, "gamma-0", "gamma", "kv/before") == "1"
+    assert (await send(cluster, "kv/after")).status is Status.COMMIT
+    nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("is_empty", [False, True], ids=["old_home", "empty_home"])
+async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_again(
+    nursery: trio.Nursery, tmp_path: Path, is_empty: bool
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups=ROLLUPS)
+    late, *others = cluster.executor_names
+    await cluster.start("val0", *others, *([] if is_empty else [late]))
+    assert (await send(cluster, "kv/before")).status is Status.COMMIT
+    if not is_empty:
+        await cluster.kill(late)
+    assert (await send(cluster, "kv/missed")).status is Status.COMMIT
+    await wait_until_pruned(cluster, await cluster.get_height("val0"))
+
+    await cluster.start(late)
+    await wait_for_problem(cluster, late, "list the RPC URLs of its other executors in executor.peers")
+    await restart_with_peers(cluster, late, "val0", *others)
+
+    await cluster.wait_for_height(await cluster.get_height("val0"), late)
+    await cluster.kill(others[0])
+    assert (await send(cluster, "kv/after")).status is Status.COMMIT
+    await cluster.kill(late)
+    await cluster.start(late)
+    await cluster.wait_for_height(await cluster.get_height("val0"), late)
+    assert [await read(cluster, late, "gamma", f"kv/{key}") for key in ("before", "missed", "after")] == ["1"] * 3
     nursery.cancel_scope.cancel()

@@ -5,14 +5,15 @@ from __future__ import annotations
 from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.methods import AccountParams, EntriesParams, NoParams, StateParams
-from sequencer.api.results import AccountResponse, DevAccount, EntriesResponse, StateResponse
+from sequencer.api.methods import AccountParams, EntriesParams, NoParams, RollupStateParams, StateParams
+from sequencer.api.results import AccountResponse, DevAccount, EntriesResponse, RollupStateResponse, StateResponse
 from sequencer.api.transactions import read_rollup
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
 from sequencer.protocol.primitives import Height
 
 MAX_ENTRIES_PER_QUERY = 5_000
+STATE_PART_BYTES = 1 << 20
 
 
 @handles(methods.GET_STATE)
@@ -23,6 +24,17 @@ async def get_state(call: CallContext, params: StateParams) -> StateResponse:
     reading = await call.backend.read_state(height, rollup, params.key)
     is_resolved = reading.resolved_height == reading.height
     return StateResponse(reading.height, reading.resolved_height, is_resolved, state_value_to_json(reading.value))
+
+
+@handles(methods.GET_ROLLUP_STATE)
+async def get_rollup_state(call: CallContext, params: RollupStateParams) -> RollupStateResponse:
+    """Return this executor's offer of its rollup's state, with the part that starts at an offset."""
+    if (found := await call.backend.get_rollup_state(params.height)) is None:
+        message = "this node has no snapshot of an external rollup; ask one of the rollup's executors"
+        raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
+    offer, state = found
+    part = b"" if params.offset is None else state[params.offset : params.offset + STATE_PART_BYTES]
+    return RollupStateResponse(*offer, len(state), part)
 
 
 @handles(methods.GET_ACCOUNT)

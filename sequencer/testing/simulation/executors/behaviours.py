@@ -7,21 +7,29 @@ replica's votes. A forgery depends only on the genuine attestation, so colluding
 from __future__ import annotations
 
 import random
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import ClassVar
 
-from sequencer.protocol.host.effects import PublishExecutorVotes, PublishItems, StoreExecution
-from sequencer.protocol.host.events import Event
+from sequencer.execution.engine.snapshot import extract_external_state
+from sequencer.execution.engine.snapshot_verification import read_rollup_state
+from sequencer.protocol.chain.rollup_state import StateOffer
+from sequencer.protocol.codec import encode
+from sequencer.protocol.host.effects import FetchRollupState, PublishExecutorVotes, PublishItems, StoreExecution
+from sequencer.protocol.host.events import Event, RollupStateFetched
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote, RootAttestation, Verdict, VerdictAttestation
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.primitives import Height
+from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.byzantine.faulty_executor import falsify, falsify_votes
 from sequencer.testing.simulation.executors.workload import OVERDRAFTS
 from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.workload import ASSETS
+
+DOWNLOAD_US = 200_000
 
 
 class Executor(SimulatedNode):
@@ -36,6 +44,33 @@ class Executor(SimulatedNode):
         self.identity = config.executor
         self.deviations = 0
         """How often the executor departed from the protocol."""
+        self.others: Sequence[Executor] = ()
+        """The other executors of its rollup."""
+        self.downloads = 0
+        """How often it has got its rollup's state from them."""
+        self._actions[FetchRollupState] = self._on_fetch_rollup_state
+
+    def offer_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        """Return the rollup's state from the newest snapshot up to a height, or else from the oldest (A49)."""
+        snapshots, (rollup, signer) = self.store.durable.snapshots, (self.identity.rollup, self.identity.signer)
+        if not self.is_running or not snapshots:
+            return None
+        height = max((each for each in snapshots if each <= height), default=min(snapshots))
+        if (found := extract_external_state(bytes(snapshots[height].state), rollup)) is None:
+            return None
+        return StateOffer.sign(self.config.genesis.chain_id, rollup, height, found[0], signer), found[1]
+
+    def _on_fetch_rollup_state(self, effect: FetchRollupState) -> None:
+        states = dict(filter(None, (other.offer_state(effect.requirement.height) for other in self.others)))
+        result: StateTree | str = "no executor offers the state"
+        for offer in effect.requirement.select(states, self.config.verifier)[:1]:
+            result = read_rollup_state(states[offer], offer.root)
+            self.downloads += 1
+        self._scheduler.call_after(DOWNLOAD_US, self._on_downloaded, self._incarnation, result)
+
+    def _on_downloaded(self, incarnation: int, result: StateTree | str) -> None:
+        if incarnation == self._incarnation:
+            self.handle(RollupStateFetched(result))
 
 
 class DeadExecutor(Executor):
@@ -66,6 +101,11 @@ class LyingExecutor(Executor):
     def forge(self, attestation: Attestation) -> Attestation:
         """Return the attestation to sign in place of a genuine one."""
         return falsify(attestation)
+
+    def offer_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        """Offer an empty state."""
+        chain_id, identity = self.config.genesis.chain_id, self.identity
+        return StateOffer.sign(chain_id, identity.rollup, height, StateTree().root, identity.signer), encode(())
 
     def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
         votes = falsify_votes(self.config.genesis.chain_id, self.identity, effect.votes, self.forge)

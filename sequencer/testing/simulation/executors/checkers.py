@@ -85,6 +85,8 @@ class ExecutorChecker(Observer):
             return
         if rollup not in node.replica.engine.genesis.item_rules.executor_sets:
             return
+        if rollup in self._compromised and node.downloads:
+            return  # A lying majority can hand it any state (A49).
         if node.replica.engine.is_frozen(rollup):
             if rollup not in self._compromised:
                 report("A12", height, node.index, f"froze rollup {rollup}, which has an honest majority")
@@ -162,7 +164,7 @@ class RecoveryChecker(Observer):
 
     def check_end(self) -> None:
         """Check that a probe has committed on each rollup that must be live."""
-        self._counts["executors_behind_retention"] = sum(not self._can_sync(node) for node in self._honest)
+        self._counts["rollup_states_downloaded"] = sum(node.downloads for node in self._honest)
         for rollup in self._find_probed():
             self._counts["recoveries_checked"] += 1
             if self._probes[rollup].isdisjoint(self._reference.committed):
@@ -181,9 +183,18 @@ class RecoveryChecker(Observer):
         return [rollup for rollup in self._find_live() if rollup not in self._history.genesis.item_rules.chain_ids]
 
     def _can_sync(self, node: Executor) -> bool:
-        """Return whether validators must still retain the executor's next block. It cannot use their snapshots (L7)."""
-        behind = self._reference.height - max(node.store.durable.blocks, default=0)
-        return behind <= self._history.genesis.parameters.retain_heights
+        """Return whether the executor can get its next block, or else its rollup's state (A49)."""
+        if not self._is_behind(node):
+            return True
+        rollup, reference = node.identity.rollup, self._reference
+        changed = reference.changed.get(rollup, 0)
+        sources = [each for each in self._honest if each in node.others and not self._is_behind(each)]
+        is_certified = rollup in reference.roots and reference.roots[rollup].height >= changed
+        needed = 1 if is_certified else self._history.genesis.item_rules.executor_sets[rollup].threshold
+        return changed <= node.store.durable.height or len(sources) >= needed
+
+    def _is_behind(self, node: Executor) -> bool:
+        return self._reference.height - node.store.durable.height > self._history.genesis.parameters.retain_heights
 
     def _probe(self) -> None:
         for rollup in self._find_probed():

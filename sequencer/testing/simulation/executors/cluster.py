@@ -47,6 +47,10 @@ class ExecutorCluster:
         self.nodes: list[Executor] = []
         observers = Observers()
         self._add_nodes(replace(environment, observer=observers), scheme, history, newcomers)
+        for node in self.nodes:
+            node.others = [
+                each for each in self.nodes if each is not node and each.identity.rollup == node.identity.rollup
+            ]
         self.checker = ExecutorChecker(history, reference, clients, self.nodes)
         self.recovery = RecoveryChecker(
             history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts

@@ -80,6 +80,11 @@ class DurableIndex:
         return self.snapshots[max(self.snapshots)] if self.snapshots else None
 
     @property
+    def height(self) -> Height:
+        """The height from which the node continues after a restart."""
+        return max((*self.blocks, *self.snapshots), default=0)
+
+    @property
     def certified_height(self) -> Height:
         """Height of the newest certificate; 0 before the first."""
         return 0 if self.certificate is None else self.certificate.height

@@ -17,6 +17,7 @@ from sequencer.protocol.host.peer_messages import EpochChanges, GetSnapshot, Hel
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.snapshot_installer import restore_fetched
 from sequencer.replica.sync import servers
 from sequencer.replica.sync.state_sync import FetchedSnapshot
 from tests.support.core.committee import INVALID_SIGNATURE, SigningCommittee, make_signer, name_digest
@@ -146,7 +147,7 @@ def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: 
 
     replica = late.start(3, is_rollback_checked=True)
     late.handle(3, events.MessageReceived(0, EpochChanges(tuple(ahead.disks[0].epoch_changes))))
-    replica._services.installer.begin(FetchedSnapshot(manifest, data, (0,)), GENESIS, replica.config.vms)
+    replica._services.installer.begin(restore_fetched(FetchedSnapshot(manifest, data, (0,)), GENESIS), manifest, data)
     recovery = replace(EMPTY_RECOVERY, snapshot=data, snapshot_header=engine.header, commitment=certificate)
     late.handle(3, events.SnapshotInstalled(recovery))
     assert (replica.committee.epoch, replica.observer_reason) == (1, reason)

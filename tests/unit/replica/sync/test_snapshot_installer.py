@@ -27,7 +27,7 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import PROTOCOL_VERSION, Have, Hello, SyncRequest
 from sequencer.protocol.state.state_tree import build_tree
-from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES, SnapshotInstaller
+from sequencer.replica.snapshot_installer import MAX_DEFERRED_MESSAGES, SnapshotInstaller, restore_fetched
 from sequencer.replica.step_loop import StepLoop
 from sequencer.replica.sync.state_sync import FetchedSnapshot
 from tests.support.core.committee import SigningCommittee, at, make_genesis, name_digest
@@ -57,13 +57,13 @@ VALID = make_fetched(ENGINE)
 
 def begin() -> SnapshotInstaller:
     installer = SnapshotInstaller()
-    installer.begin(VALID, GENESIS)
+    installer.begin(restore_fetched(VALID, GENESIS), VALID.manifest, DATA)
     return installer
 
 
 def test_R2_valid_snapshot_is_installed_and_restores_the_state() -> None:
     installer = SnapshotInstaller()
-    effect = installer.begin(VALID, GENESIS)
+    effect = installer.begin(restore_fetched(VALID, GENESIS), VALID.manifest, DATA)
     assert (effect.manifest, effect.snapshot, installer.is_running) == (VALID.manifest, DATA, True)
     restored, deferred = installer.end()
     assert restored is not None
@@ -104,10 +104,8 @@ INVALID = {
 
 @pytest.mark.parametrize("fetched", INVALID.values(), ids=list(INVALID))
 def test_R2_invalid_snapshot_is_rejected_without_starting_an_installation(fetched: FetchedSnapshot) -> None:
-    installer = SnapshotInstaller()
     with pytest.raises(StoreError):
-        installer.begin(fetched, GENESIS)
-    assert not installer.is_running
+        restore_fetched(fetched, GENESIS)
 
 
 def forge_arrays(count: int) -> bytes:
@@ -130,7 +128,7 @@ def test_I11_forged_snapshot_is_rejected_in_bounded_memory(data: bytes) -> None:
     """A peer may serve 1 GiB, which could take 80 times as much memory if it were fully decoded."""
     tracemalloc.start()
     with pytest.raises(StoreError):
-        SnapshotInstaller().begin(replace(VALID, data=data), GENESIS)
+        restore_fetched(replace(VALID, data=data), GENESIS)
     peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak_bytes < 8 << 20
@@ -149,9 +147,9 @@ def test_R2_non_canonical_encoding_of_the_certified_state_is_rejected() -> None:
         ahead.submit(0, make_bundle(GENESIS, sequence), request=sequence + 1)
     ahead.run(5_000, lambda: ahead.heights[0] >= 2)
     valid = make_fetched(ahead.replicas[0].engine)
-    SnapshotInstaller().begin(valid, GENESIS)
+    restore_fetched(valid, GENESIS)
     with pytest.raises(StoreError, match="canonical"):
-        SnapshotInstaller().begin(replace(valid, data=reencode(valid.data)), GENESIS)
+        restore_fetched(replace(valid, data=reencode(valid.data)), GENESIS)
 
 
 def fetch_from(chain: ExternalHarness) -> FetchedSnapshot:
@@ -168,10 +166,7 @@ def test_R2_pending_bundles_in_an_installed_snapshot_are_decided_as_on_other_nod
     chain, late = ExternalHarness(), ExternalHarness()
     first = chain.bundle(write_leg(ALPHA, "k"), write_leg(DELTA, "k"))
     chain.run(first, chain.bundle(write_leg(ALPHA, "k", add=True)))
-    installer = SnapshotInstaller()
-    installer.begin(fetch_from(chain), chain.genesis)
-    assert installer.engine is not None
-    late.engine = installer.engine
+    late.engine = restore_fetched(fetch_from(chain), chain.genesis)
     assert late.run(yes_verdict(first)) == chain.run(yes_verdict(first))
     assert late.get(ALPHA, "kv/k") == 2
 
@@ -181,7 +176,7 @@ def test_R2_snapshot_with_external_rollup_state_is_rejected() -> None:
     chain = ExternalHarness(runs=frozenset({DELTA}))
     chain.run(chain.bundle(write_leg(DELTA, "k")))
     with pytest.raises(StoreError, match="canonical"):
-        SnapshotInstaller().begin(fetch_from(chain), chain.genesis)
+        restore_fetched(fetch_from(chain), chain.genesis)
 
 
 def test_R2_deferred_events_keep_their_order_and_timers_are_discarded() -> None:

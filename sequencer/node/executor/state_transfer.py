@@ -1,0 +1,125 @@
+"""Send a rollup's state from one of its executors to another through `seq_getRollupState` (A49)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from functools import lru_cache
+
+import trio
+from structlog.typing import FilteringBoundLogger
+
+from sequencer.api.methods import GET_ROLLUP_STATE, RollupStateParams
+from sequencer.execution.engine.snapshot import extract_external_state
+from sequencer.execution.engine.snapshot_verification import read_rollup_state
+from sequencer.node.home.config import ExecutionConfig
+from sequencer.node.runtime.driver import run_abandonable
+from sequencer.node.store.node_store import NodeStore
+from sequencer.node.store.snapshots import RETAINED_SNAPSHOTS
+from sequencer.protocol.chain.rollup_state import MAX_ROLLUP_STATE_BYTES, StateOffer, StateRequirement
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.replica.config import ExecutorIdentity
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.transport import Endpoint
+
+ATTEMPTS = 5
+RETRY_SECONDS = 1.0
+"""The other executors may save the snapshot a little later than the validators."""
+MIN_BYTES_PER_SECOND = 250_000
+GRACE_SECONDS = 30.0
+"""A download that is this much slower than the minimum rate is abandoned, so that no executor can stall a recovery."""
+MAX_RESPONSE_BYTES = 4 << 20
+_FAILURES = (UnreachableError, ResponseError, DecodeError)
+_PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has changed since this executor stopped"
+
+
+class StateServer:
+    """Offers the rollup's state from this executor's snapshots. Its methods read the disk."""
+
+    def __init__(self, chain_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
+        self._chain_id, self._identity, self._store = chain_id, identity, store
+        self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
+
+    def get(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        """Return the state of the newest snapshot up to a height, or else of the oldest. A frozen rollup has none."""
+        if not (heights := self._store.snapshot_heights):
+            return None
+        return self._load(max((each for each in heights if each <= height), default=heights[0]))
+
+    def _read(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        stored, (rollup, signer) = self._store.load_until(height), (self._identity.rollup, self._identity.signer)
+        if stored.snapshot is None or stored.snapshot_header is None:
+            return None
+        if (found := extract_external_state(stored.snapshot, rollup)) is None:
+            return None
+        return StateOffer.sign(self._chain_id, rollup, stored.snapshot_header.height, found[0], signer), found[1]
+
+
+class StateFetcher:
+    """Downloads the rollup's state from the executors in `executor.peers`."""
+
+    def __init__(self, config: ExecutionConfig, log: FilteringBoundLogger) -> None:
+        self._config, self._log = config, log
+
+    async def fetch(self, requirement: StateRequirement) -> StateTree | str:
+        """Return a state that meets the requirement, or else a sentence with the problem and its remedy."""
+        config = self._config
+        if not config.peers:
+            return f"{_PROBLEM}; list the RPC URLs of its other executors in executor.peers in config.toml"
+        problems: dict[str, str] = {}
+        async with AsyncExitStack() as stack:
+            endpoints = [await stack.enter_async_context(Endpoint(url, MAX_RESPONSE_BYTES)) for url in config.peers]
+            for attempt in range(ATTEMPTS):
+                await trio.sleep(RETRY_SECONDS if attempt else 0)
+                if (state := await self._try(endpoints, requirement, config.trust_peers, problems)) is not None:
+                    return state
+        details = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
+        remedy = f"executor.peers must list {requirement.executors.threshold} working executors"
+        return f"{_PROBLEM}; {remedy}, or one with executor.trust_peers = true ({details})"
+
+    async def _try(
+        self, endpoints: Sequence[Endpoint], requirement: StateRequirement, is_trusting: bool, problems: dict[str, str]
+    ) -> StateTree | None:
+        offers: list[tuple[Endpoint, StateOffer, int]] = []
+
+        async def ask(endpoint: Endpoint) -> None:
+            try:
+                reply = await endpoint.request(GET_ROLLUP_STATE, RollupStateParams(requirement.height))
+            except _FAILURES as error:
+                problems[endpoint.url] = str(error).removeprefix(f"{endpoint.url}: ")[:200]
+                return
+            offers.append((endpoint, StateOffer(reply.height, reply.root, reply.executor, reply.signature), reply.size))
+            problems[endpoint.url] = f"offers root 0x{reply.root.hex()[:8]} at height {reply.height}"
+
+        async with trio.open_nursery() as nursery:
+            for endpoint in endpoints:
+                nursery.start_soon(ask, endpoint)
+        selected = requirement.select((offer for _, offer, _ in offers), verify_ed25519, is_trusting)
+        for endpoint, offer, size in random.sample(offers, len(offers)):
+            if offer in selected:
+                try:
+                    state = await _download(endpoint, offer, size)
+                except (*_FAILURES, trio.TooSlowError) as error:
+                    problems[endpoint.url] = str(error)[:200] or "the download is too slow"
+                    self._log.warning("rollup_state_rejected", peer=endpoint.url, reason=problems[endpoint.url])
+                else:
+                    self._log.info("rollup_state_downloaded", peer=endpoint.url, height=offer.height, bytes=size)
+                    return state
+        return None
+
+
+async def _download(endpoint: Endpoint, offer: StateOffer, size: int) -> StateTree:
+    if size > MAX_ROLLUP_STATE_BYTES:
+        raise DecodeError("size", f"exceeds {MAX_ROLLUP_STATE_BYTES} bytes")
+    data, started = bytearray(), trio.current_time()
+    while len(data) < size:
+        with trio.fail_at(started + GRACE_SECONDS + len(data) / MIN_BYTES_PER_SECOND):
+            reply = await endpoint.request(GET_ROLLUP_STATE, RollupStateParams(offer.height, len(data)))
+        if reply.root != offer.root or not reply.data:
+            raise DecodeError("state", "is no longer offered")
+        data += reply.data
+    return await run_abandonable(lambda: read_rollup_state(bytes(data), offer.root))

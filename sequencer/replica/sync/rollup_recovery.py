@@ -1,0 +1,65 @@
+"""Complete a snapshot from validators with the state of the rollup that this node executes (A49)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.execution.atomicity.audit import AuditRecord
+from sequencer.execution.atomicity.system_state import make_changed_key
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.engine.genesis_state import make_initial_state
+from sequencer.execution.engine.snapshot import ExternalSnapshot
+from sequencer.protocol.chain.rollup_state import StateRequirement
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.sync.state_sync import FetchedSnapshot
+from sequencer.vm.client.blocks import is_at_rest
+
+
+class RollupRecovery:
+    """A verified snapshot that lacks the executor's rollup."""
+
+    def __init__(
+        self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutionEngine, own: ExecutionEngine
+    ) -> None:
+        """`restored` is the engine of the snapshot, and `own` the executor's."""
+        assert config.executor is not None
+        self.fetched, self._snapshot, self._rollup = fetched, restored.capture_snapshot(), config.executor.rollup
+        (external,) = own.capture_snapshot().external_states
+        self._state, self._audit = external.state, AuditRecord(external.audit.disputes)
+        self.requirement: StateRequirement | None = None
+        """What to download, or None if the executor's own state is still that of the rollup."""
+        if _has_started(restored, self._rollup):
+            if not _has_started(own, self._rollup):
+                definition = restored.genesis.get_rollup(self._rollup)
+                self._state = make_initial_state(restored.genesis, definition, dict(definition.state))
+            if self._state is not None:  # A frozen rollup stays frozen.
+                self.requirement = self._find_requirement(config, restored, self._state, own.height)
+
+    def _find_requirement(
+        self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
+    ) -> StateRequirement | None:
+        genesis, rollup = restored.genesis, restored.genesis.get_rollup(self._rollup)
+        changed = restored.get_system_value(make_changed_key(rollup.id))
+        first_height = changed if isinstance(changed, int) else 0
+        if rollup.has_execution_client:
+            is_pending = any(each.rollup == rollup.id for item in self._snapshot.pending for each in item.participants)
+            if own_height < first_height or is_pending or not is_at_rest(state):
+                first_height = restored.height
+        elif rollup.plugin is not None and config.vms[rollup.vm].make_factory is not None:
+            first_height = restored.height  # Such a VM can write at the end of any block.
+        if own_height >= first_height:
+            return None
+        is_certified = restored.get_certified_height(rollup.id) >= first_height
+        root = restored.get_committed_entry(rollup.id).state_root if is_certified else None
+        return StateRequirement(genesis.chain_id, rollup.id, first_height, restored.height, root, rollup.executor_set)
+
+    def make_snapshot(self, downloaded: StateTree | None) -> bytes:
+        """Return the snapshot to install. It keeps the executor's disputes."""
+        external = ExternalSnapshot(self._rollup, self._state if downloaded is None else downloaded, self._audit)
+        return bytes(replace(self._snapshot, external_states=(external,)))
+
+
+def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:
+    return any(each.id == rollup for each in engine.genesis.rollups)
