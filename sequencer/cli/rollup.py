@@ -114,6 +114,13 @@ def set_executor(
     listen: Annotated[
         str, Option(metavar="HOST:PORT", help="The RPC address of a new home.")
     ] = f"127.0.0.1:{FULL_NODE_RPC_PORT}",
+    peer: Annotated[
+        list[str] | None,
+        Option(metavar="URL", help="RPC URL of an executor from which a new home can get the state. Repeatable."),
+    ] = None,
+    trust_peer: Annotated[
+        bool, Option("--trust-peer", help="Accept that state without a majority of the current executors.")
+    ] = False,
     gateway_funds: Annotated[
         int | None,
         Option(metavar="AMOUNT", min=1, help="Fee units to give the executor for wrapping Ethereum transactions."),
@@ -145,7 +152,8 @@ def set_executor(
         if (account := rollup.seats[seat].account) != owner.address:
             raise CommandError(f"--key {key}: seat {seat} of {name} belongs to the account 0x{account.hex()}")
         if not home.exists() or not any(home.iterdir()):
-            await _create_home(wallet, home, name, seat, listen, genesis_file)
+            recovery = {"executor.peers": tuple(peer or ()), "executor.trust_peers": trust_peer}
+            await _create_home(wallet, home, name, seat, listen, genesis_file, recovery)
         node = read_home(home, wallet.passphrase)
         identity = find_executor_identity(node)
         wanted = client.genesis.chain_id, rollup.id, seat
@@ -168,7 +176,7 @@ def set_executor(
 
 
 async def _create_home(
-    wallet: Wallet, home: Path, name: str, seat: int, listen: str, genesis_file: Path | None
+    wallet: Wallet, home: Path, name: str, seat: int, listen: str, genesis_file: Path | None, recovery: dict[str, Any]
 ) -> None:
     import secrets
 
@@ -184,7 +192,7 @@ async def _create_home(
         address = HostPort.parse(listen)
     except ValueError as error:
         raise CommandError(f"--listen: {error}") from None
-    settings = {"executor.rollup": name, "rpc.listen": address, **await _list_peers(wallet.client)}
+    settings = {"executor.rollup": name, "rpc.listen": address, **recovery, **await _list_peers(wallet.client)}
     config = override(NodeConfig(f"{name[:25]}-{seat:x}-{secrets.token_hex(2)}"), settings)
     keys = NodeKeys((), None, None, secrets.token_bytes(32), secrets.token_bytes(32))
     state = None if genesis_file is None else read_state_file(genesis_file.parent, genesis)

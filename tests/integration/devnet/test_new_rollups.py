@@ -1,0 +1,121 @@
+"""A team adds a data, a transfer and a geth rollup to a running devnet, and replaces an executor (A49-A53)."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from sequencer.api.genesis_file import read_genesis
+from sequencer.api.mnemonic import derive_key
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
+from sequencer.sdk.evm import Call, SyncEvmClient
+from tests.support.devnet import STOP_TIMEOUT_SECONDS, DevnetProcess, start_devnet
+from tests.support.geth import needs_geth
+
+pytestmark = [pytest.mark.slow, needs_geth]
+
+KEY, RECIPIENT = derive_key(0), b"\x77" * 20
+MAX_ATTEMPTS = 200
+OPTIONS = (
+    *("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "2", "--param", "idle_ms=100"),
+    *("--retain", "60", "--param", "snapshot_interval_heights=20", "--set", "storage.retain_empty_heights=0"),
+)
+
+
+@contextmanager
+def run_executor(devnet: DevnetProcess, rollup: str, home: Path, *options: str) -> Iterator[str]:
+    """Give the rollup's only seat to a new home, run its node and yield its RPC URL."""
+    common = "--home", str(home), "--key", "alice", "--listen", "127.0.0.1:0", "--gateway-funds", "10000000"
+    devnet.run_json("rollup", "set-executor", rollup, *common, *options)
+    command = [sys.executable, "-m", "sequencer", "node", "--home", str(home), "--json", "--stop-when-stdin-closes"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=devnet.environment) as node:
+        assert node.stdin is not None
+        assert node.stdout is not None
+        try:
+            yield json.loads(node.stdout.readline())["rpc"]
+        finally:
+            node.stdin.close()
+            try:
+                node.wait(STOP_TIMEOUT_SECONDS)
+            finally:
+                node.kill()
+
+
+def wait_for_height(client: SyncClient, height: int, is_pruned: bool = False) -> None:
+    """Follow a node's blocks until it has executed a height, or has pruned it."""
+    for _ in range(100 * MAX_ATTEMPTS):
+        status = client.get_status()
+        if (status.oldest_height - 1 if is_pruned else status.height) >= height:
+            return
+    raise AssertionError(f"the node is stuck below height {height}: {status}")
+
+
+def move_gold(client: SyncClient, alice: Account, source: str, target: str, amount: int) -> bytes:
+    """Move gold and publish that in one bundle, which may time out while an executor starts. Return its id."""
+    for _ in range(MAX_ATTEMPTS):
+        builder = BundleBuilder(client.genesis).add_leg(source, alice, [operation("burn", "gold", amount)])
+        builder.add_leg(target, alice, [operation("mint", "gold", alice.address, amount)])
+        receipt = client.transact(builder.add_data("news", alice, [b"moved"]), alice, seconds=90)
+        if not receipt.reason.startswith(("TIMEOUT", "SUSPENDED")):
+            break
+    assert (receipt.status, receipt.reason) == (Status.COMMIT, "")
+    return receipt.bundle_id
+
+
+def wait_for_keys(client: SyncClient) -> int:
+    """Wait until every seat has its newest key, and return a height from which that is so."""
+    for _ in range(100 * MAX_ATTEMPTS):
+        if all(
+            seat.public_key == seat.next_public_key for each in client.get_directory().rollups for seat in each.seats
+        ):
+            return client.get_status().height + 1
+    raise AssertionError("the epoch does not end")
+
+
+def pay_ether(url: str) -> int:
+    """Send one wei through an executor, and return the recipient's balance."""
+    with SyncEvmClient(url) as evm:
+        evm.transact(Call("chain", RECIPIENT, key=KEY, value=1))
+        return evm.get_balance("chain", RECIPIENT)
+
+
+def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Path) -> None:
+    with start_devnet(tmp_path, *OPTIONS) as devnet, ExitStack() as stack, ExitStack() as first:
+        genesis = read_genesis(Path(devnet.ready["genesis"]))
+        client = stack.enter_context(SyncClient(devnet.ready["validators"][0]["rpc"], genesis))
+        alice = Account(client.get_dev_accounts()[0].seed)
+        for name, *options in (
+            ("news", "--vm", "data"),
+            ("ledger", "--vm", "transfer", "--executors", "1"),
+            ("chain", "--vm", "client", "--executors", "1", "--fund", "0x" + get_address(KEY).hex()),
+        ):
+            devnet.run_json("rollup", "register", name, *options, "--key", "alice")
+        ledger = first.enter_context(run_executor(devnet, "ledger", tmp_path / "ledger"))
+        chain = stack.enter_context(run_executor(devnet, "chain", tmp_path / "chain"))
+        height = wait_for_keys(client)
+        for url in (ledger, chain):
+            wait_for_height(stack.enter_context(SyncClient(url)), height)
+        client.sync_rollups()
+        move_gold(client, alice, "alpha", "ledger", 7)
+        assert pay_ether(chain) == 1
+
+        wait_for_height(client, client.get_status().height, is_pruned=True)
+        successor = stack.enter_context(run_executor(devnet, "ledger", tmp_path / "successor", "--peer", ledger))
+        wait_for_height(stack.enter_context(SyncClient(successor)), wait_for_keys(client))
+        first.close()
+        bundle_id = move_gold(client, alice, "ledger", "alpha", 7)
+
+        proof = client.get_receipt(bundle_id).proof
+        assert proof is not None
+        with SyncClient(successor, genesis) as light:
+            wait_for_height(light, client.get_status().height)
+            receipt, names = light.verify_receipt(proof, bundle_id), light.sync_rollups()
+        assert [names.get_rollup(each).name for each in receipt.rollups] == ["ledger", "alpha", "news"]
