@@ -143,6 +143,13 @@ class RollupStateParams(StrictStruct, frozen=True):
     """The position of the first byte. Without it, the response has no data."""
 
 
+class ClientBlocksParams(StrictStruct, frozen=True):
+    """Selects an inclusive range of an execution client's blocks."""
+
+    first: U64
+    last: U64
+
+
 class AccountParams(StrictStruct, frozen=True):
     """Selects a payer."""
 
@@ -306,6 +313,10 @@ GET_STATE = Method("seq_getState", StateParams, results.StateResponse, _STATE_ER
 """Returns the value of a state key without a proof, by default at the latest height."""
 GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, results.RollupStateResponse, (ErrorCode.NOT_FOUND,))
 """Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
+GET_CLIENT_BLOCKS = Method(
+    "seq_getClientBlocks", ClientBlocksParams, results.ClientBlocksResponse, (ErrorCode.NOT_FOUND,)
+)
+"""Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, results.AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
 GET_PROOF: Method[ProofParams, results.ProofResponse] = Method(

@@ -436,6 +436,12 @@ class RollupStateResponse(Struct, frozen=True):
     data: Hex
 
 
+class ClientBlocksResponse(Struct, frozen=True):
+    """Encoded blocks of an execution client, in descending order (A37)."""
+
+    blocks: tuple[Hex, ...]
+
+
 class AccountResponse(Struct, frozen=True):
     """A payer's fee balance, and the next sequence number of each of its 16 channels."""
 

@@ -31,6 +31,7 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
 from sequencer.node.executor.client_runner import check_client
 from sequencer.node.executor.client_services import run_client_services
+from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
@@ -282,6 +283,7 @@ async def _run_services(
         locate=directory.locate,
         get_peer_name=router.get_name,
         archive=store.archive,
+        read_client_blocks=partial(read_page, home.path / PAYLOADS_FILE),
         offer_state=None if identity is None else StateServer(genesis.chain_id, identity, store).get,
     )
     evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns)

@@ -160,6 +160,9 @@ class InMemoryBackend:
     async def get_rollup_state(self, height: int) -> None:
         return None
 
+    async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
+        return []
+
     async def list_entries(self, height: int, rollup: int, prefix: str) -> StateListing:
         return self.get_executed_state(rollup).list_entries(height, rollup, prefix)
 

@@ -247,6 +247,9 @@ class Coordinator:
         if outcome is None or outcome.status is Status.COMMIT:
             deliveries.reserve_sends(self._system, item.sends)
             self.runner.on_admitted(item, bundle)
+            for rollup in bundle.declared_gas:
+                if rollup in self._config.client_rollups:  # Even an item that aborts later opens a block (A38).
+                    self._system.set(system_state.make_changed_key(rollup), self._block.height)
         if outcome is None:
             self._defer(item, bundle, run, max_fee)
             if is_ready_for_evm(item):

@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from typing import NamedTuple
 
 import trio
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.methods import GET_CLIENT_BLOCKS, ClientBlocksParams
 from sequencer.node.executor.client_genesis import compute_genesis_hash, make_client_genesis
 from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.geth import Geth
 from sequencer.node.executor.geth_process import GETH_DIRECTORY, GethProcess, find_geth
-from sequencer.node.executor.payloads import PAYLOADS_FILE, PayloadStore
+from sequencer.node.executor.payload_transfer import PAGE_TIMEOUT_SECONDS, download_payloads
+from sequencer.node.executor.payloads import MAX_PAGE_BYTES, PAYLOADS_FILE, PayloadStore
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.runtime.driver import Driver
 from sequencer.protocol.chain.genesis import CLIENT_VM, Rollup
-from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import Digest
+from sequencer.sdk.transport import Endpoint
 from sequencer.vm.client.vm import get_block_gas_limit
 
 _SETTINGS = "rpc_url", "engine_url", "jwt_secret_file"
@@ -62,6 +65,11 @@ def _read_secret(home: Home) -> bytes:
     )
 
 
+async def _request_page(url: str, gas_limit: int, first: int, last: int) -> Sequence[bytes]:
+    async with Endpoint(url, 4 * MAX_PAGE_BYTES + gas_limit, timeout_seconds=PAGE_TIMEOUT_SECONDS) as endpoint:
+        return (await endpoint.request(GET_CLIENT_BLOCKS, ClientBlocksParams(first, last))).blocks
+
+
 @asynccontextmanager
 async def run_client(
     home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger
@@ -78,7 +86,8 @@ async def run_client(
                     await process.start()
 
             async def download(number: int, block_hash: Digest) -> None:
-                raise LocalError(f"this executor lacks the blocks up to {number}")
+                sources = {url: partial(_request_page, url, geth.gas_limit) for url in settings.peers}
+                await download_payloads(store, sources, number, block_hash)
 
             process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
             client = ExecutionClient(geth, rollup.chain_id, store, start, download, log)

@@ -105,6 +105,9 @@ class RpcBackend(Protocol):
     async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
         """Return the encoded state of the rollup that this node executes, from a snapshot near a height (A49)."""
 
+    async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
+        """Return a page of the encoded blocks of this executor's client, in descending order from `last` (A37)."""
+
     async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
         """Like `read_state`, for all keys with a prefix. This scans the whole state."""
 

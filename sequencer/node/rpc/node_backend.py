@@ -102,8 +102,9 @@ class NodeBackend:
         l1_reader: L1Reader | None = None,
         archive: Archive | None = None,
         offer_state: Callable[[Height], tuple[StateOffer, bytes] | None] | None = None,
+        read_client_blocks: Callable[[int, int], list[bytes]] = lambda first, last: [],
     ) -> None:
-        self._offer_state = offer_state
+        self._offer_state, self._read_client_blocks = offer_state, read_client_blocks
         self._archive = archive
         self._l1_reader = l1_reader
         self._locate = locate
@@ -304,6 +305,9 @@ class NodeBackend:
 
     async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
         return None if self._offer_state is None else await self._read(self._offer_state, height)
+
+    async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
+        return await self._read(self._read_client_blocks, first, last)
 
     async def list_entries(self, height: Height, rollup: RollupId, prefix: str) -> StateListing:
         try:

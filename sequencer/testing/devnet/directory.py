@@ -256,6 +256,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": "",
+            "executor.peers": _list_fellow_executors(config, configs, ports, options.host) or None,
             "devnet.behaviours": (),
             "devnet.accomplices": (),
             **behaviours.get(config.name, {}),
@@ -263,6 +264,18 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
         role: Role = "validator" if config.name in validators else "executor" if config.executor.rollup else "full node"
         changed.append(_apply_settings(override(config, changes), role, options.settings))
     return changed
+
+
+def _list_fellow_executors(
+    config: NodeConfig, configs: Sequence[NodeConfig], ports: Sequence[int], host: str | None
+) -> tuple[str, ...]:
+    """Return the RPC URLs from which an executor can recover its rollup (A49)."""
+    addresses = (
+        HostPort(host or other.rpc.listen.host, port)
+        for other, port in zip(configs, ports, strict=True)
+        if other is not config and config.executor.rollup and other.executor.rollup == config.executor.rollup
+    )
+    return tuple(f"http://{HostPort('127.0.0.1', each.port) if each.is_wildcard else each}" for each in addresses)
 
 
 def _apply_settings(config: NodeConfig, role: Role, entries: Sequence[str]) -> NodeConfig:

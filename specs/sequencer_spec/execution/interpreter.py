@@ -447,6 +447,9 @@ class Interpreter:
             self._append(entry)
             if entry.status is Status.ABORT and entry in self.entries:
                 self.entries.remove(entry)  # An item that aborts at admission never becomes a parent.
+            if entry.status is not Status.ABORT:
+                clients = [each.id for each in self.genesis.rollups if each.vm == CLIENT_VM and each.id in entry.access]
+                self.changed |= dict.fromkeys(clients, self.height)
         return self._get_result(entry, "")
 
     def _find_early_abort(self, entry: LogEntry, bundle: Bundle, deposit: int) -> str:

@@ -9,12 +9,17 @@ from typing import Any
 import pytest
 import trio
 
+from sequencer.api.mnemonic import derive_key
+from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.home.home import change_setting
-from sequencer.protocol.items.bundle import AccessMode, Equals
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.bundle import AccessMode, Bundle, Equals
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light import VerifiedCertificate, VerifiedReceipt
 from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
 from sequencer.sdk.errors import ResponseError
+from tests.support.geth import needs_geth
 from tests.support.node_cluster import NAMES, NodeCluster
 
 pytestmark = pytest.mark.slow
@@ -232,4 +237,45 @@ async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_ag
     await cluster.start(late)
     await cluster.wait_for_height(await cluster.get_height("val0"), late)
     assert [await read(cluster, late, "gamma", f"kv/{key}") for key in ("before", "missed", "after")] == ["1"] * 3
+    nursery.cancel_scope.cancel()
+
+
+async def pay_on_client(cluster: NodeCluster, nonce: int, *executors: str) -> None:
+    """Send a plain transaction to the client rollup gamma, and wait until these executors have certified its block."""
+    alice, genesis = cluster.accounts["alice"], cluster.genesis
+    rollup = genesis.get_rollup_by_name("gamma")
+    payment = Transaction(chain_id=rollup.chain_id, nonce=nonce, gas=21_000, to=bytes(20), max_fee_per_gas=10**10)
+    legs = (make_plain_leg(rollup.id, [signed := sign_transaction(payment, derive_key(0))], alice.address),)
+    async with cluster.nodes["val0"].client as client:
+        account = await client.get_account(alice.address)
+        window = account.height, account.height + 1_000
+        bundle = Bundle(genesis.chain_id, alice.address, 0, account.sequences[0], *window, 0, (), legs)
+        await client.send(sign_bundle(bundle, [alice]))
+        with trio.fail_after(120):
+            for name in executors:
+                path = cluster.get_home(name) / PAYLOADS_FILE
+                while signed.raw not in b"".join(read_page(path, 1, nonce + 1)):  # noqa: ASYNC110
+                    await trio.sleep(0.05)
+            height = await cluster.get_height("val0")
+            while int(await read(cluster, "val0", "system", f"certified/{rollup.id}") or 0) < height:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+
+
+@needs_geth
+async def test_A37_executor_of_geth_joins_with_an_empty_home_after_pruning(
+    nursery: trio.Nursery, tmp_path: Path
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups="gamma:client:executors=3")
+    late, *others = cluster.executor_names
+    await cluster.start("val0", *others)
+    await pay_on_client(cluster, 0, *others)
+    await wait_until_pruned(cluster, await cluster.get_height("val0"))
+    urls = [addresses.rpc for peer in others if (addresses := cluster.nodes[peer].addresses)]
+    change_setting(cluster.get_home(late), "executor.peers", json.dumps(urls))
+
+    await cluster.start(late)
+
+    await cluster.wait_for_height(await cluster.get_height("val0"), late)
+    await cluster.kill(others[0])
+    await pay_on_client(cluster, 1, late, others[1])
     nursery.cancel_scope.cancel()

@@ -5,8 +5,22 @@ from __future__ import annotations
 from sequencer.api import methods
 from sequencer.api.encoding import state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.methods import AccountParams, EntriesParams, NoParams, RollupStateParams, StateParams
-from sequencer.api.results import AccountResponse, DevAccount, EntriesResponse, RollupStateResponse, StateResponse
+from sequencer.api.methods import (
+    AccountParams,
+    ClientBlocksParams,
+    EntriesParams,
+    NoParams,
+    RollupStateParams,
+    StateParams,
+)
+from sequencer.api.results import (
+    AccountResponse,
+    ClientBlocksResponse,
+    DevAccount,
+    EntriesResponse,
+    RollupStateResponse,
+    StateResponse,
+)
 from sequencer.api.transactions import read_rollup
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
@@ -35,6 +49,15 @@ async def get_rollup_state(call: CallContext, params: RollupStateParams) -> Roll
     offer, state = found
     part = b"" if params.offset is None else state[params.offset : params.offset + STATE_PART_BYTES]
     return RollupStateResponse(*offer, len(state), part)
+
+
+@handles(methods.GET_CLIENT_BLOCKS)
+async def get_client_blocks(call: CallContext, params: ClientBlocksParams) -> ClientBlocksResponse:
+    """Return a page of the blocks that this executor has stored for its execution client."""
+    if not (blocks := await call.backend.get_client_blocks(params.first, params.last)):
+        message = "this node lacks that block of an execution client; ask another of the rollup's executors"
+        raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
+    return ClientBlocksResponse(tuple(blocks))
 
 
 @handles(methods.GET_ACCOUNT)
