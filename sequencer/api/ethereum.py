@@ -16,6 +16,7 @@ from sequencer.api.results import BundleStatus
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.mailbox import MAX_MESSAGE_BYTES, MAX_MESSAGES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
 from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
@@ -85,6 +86,7 @@ if TYPE_CHECKING:
     Data = bytes
     CallData = bytes
     Code = bytes
+    Payload = bytes
     Address = bytes
     Hash = bytes
     BlockNumber: TypeAlias = int | str
@@ -97,6 +99,7 @@ else:
     Data = make_scalar("Data", read_data)
     CallData = make_scalar("CallData", read_data, max_bytes=4 * MAX_ITEM_BYTES)
     Code = make_scalar("Code", read_data, max_bytes=MAX_INITCODE_BYTES)
+    Payload = make_scalar("Payload", read_data, max_bytes=MAX_MESSAGE_BYTES)
     Address = make_scalar("Address", read_address)
     Hash = make_scalar("Hash", read_data, min_bytes=32, max_bytes=32)
     BlockNumber = make_scalar("BlockNumber", _read_block_number)
@@ -408,6 +411,11 @@ class BundleReport(TypedDict):
     height: QuantityText | None
     """The sequencer's height that ordered the bundle."""
     legs: list[LegReport]
+    """The Ethereum transactions, without any other legs."""
+    wrapperId: NotRequired[Hex32]
+    """The id of the wrapper that carries the transactions, if they need one (A36)."""
+    wrapper: NotRequired[Hex]
+    """That wrapper's encoded `Bundle` once it is decided, from which a client can recompute its id."""
 
 
 class LogFields(TypedDict):
@@ -445,3 +453,37 @@ class SimulatedBundle(TypedDict):
     status: Literal["committed", "aborted"]
     reason: str
     legs: list[SimulatedLeg]
+
+
+class LegStep(StrictStruct, frozen=True):
+    """A transaction to simulate after the previous ones. Its nonce and its fees are checked only if it has them."""
+
+    call: CallObject
+    inbox: Annotated[tuple[tuple[Hash, Payload], ...], Meta(max_length=MAX_MESSAGES)] = ()
+    """The key and the payload of each message that it can take."""
+
+
+class StepsParams(StrictStruct, frozen=True):
+    """The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39)."""
+
+    steps: Annotated[tuple[LegStep, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+
+
+class StepResult(Struct, frozen=True, rename="camel"):
+    """How the last of some steps ran, or the first that failed."""
+
+    code: str = ""
+    """The failure code (A47), or empty after a success."""
+    error: str = ""
+    gas_used: int = 0
+    gas_spent: int = 0
+    """The gas before refunds."""
+    output: Data = b""
+    logs: tuple[LogFields, ...] = ()
+    remote_logs: tuple[RemoteLogs, ...] = ()
+
+
+class ArrivalsParams(StrictStruct, frozen=True):
+    """A position among the transactions that have entered a pool, or null for the current one."""
+
+    seen: Quantity64 | None = None

@@ -289,7 +289,7 @@ COMMON_ERRORS = (ErrorCode.INVALID_PARAMS, ErrorCode.INTERNAL_ERROR, ErrorCode.U
 _SEND_ERRORS = (ErrorCode.REJECTED, ErrorCode.DROPPED, ErrorCode.NOT_FINAL)
 _STATE_ERRORS = (ErrorCode.NOT_FOUND, ErrorCode.NOT_EXECUTED)
 _OPTIONAL = (ErrorCode.METHOD_NOT_FOUND,)
-_RAW_BUNDLE_ERRORS = (*_OPTIONAL, ErrorCode.SERVER_ERROR, ErrorCode.REJECTED)
+_RAW_BUNDLE_ERRORS = (*_OPTIONAL, ErrorCode.SERVER_ERROR, ErrorCode.REJECTED, ErrorCode.NOT_EXECUTED)
 
 SEND_TRANSACTION: Method[SendParams, results.TransactionStatus] = Method(
     "seq_sendTransaction", SendParams, cast(Any, results.SendResponse), _SEND_ERRORS
@@ -360,17 +360,17 @@ GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[results.EvidenceIn
 SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,), is_open_during_alarm=True)
 """Always fails, and points to the server-sent events at `/events`."""
 NETWORK_ID = Method("seq_networkId", NoParams, Hex32, _OPTIONAL, is_open_during_alarm=True)
-"""Returns the chain id that the binding of a raw bundle covers (A30). It needs an embedded EVM rollup."""
+"""Returns the chain id that the binding of a raw bundle covers (A30). It needs an Ethereum rollup."""
 SEND_RAW_BUNDLE = Method("seq_sendRawBundle", ethereum.BundleParams, ethereum.SentBundle, _RAW_BUNDLE_ERRORS)
-"""Submits a bundle of signed Ethereum transactions, which may already be pending. It needs an embedded EVM rollup."""
+"""Submits a bundle of signed Ethereum transactions, which may already be pending. It needs an Ethereum rollup."""
 SIMULATE_RAW_BUNDLE = Method(
     "seq_simulateRawBundle", ethereum.BundleParams, ethereum.SimulatedBundle, _RAW_BUNDLE_ERRORS
 )
-"""Dry-runs a bundle of Ethereum transactions and estimates the gas of its legs. It needs an embedded EVM rollup."""
+"""Dry-runs a bundle of Ethereum transactions and estimates the gas of its legs. It needs an Ethereum rollup."""
 GET_RAW_BUNDLE: Method[ethereum.HashParams, ethereum.BundleReport | None] = Method(
     "seq_getRawBundle", ethereum.HashParams, cast(Any, ethereum.BundleReport | None), _OPTIONAL
 )
-"""Returns the status of a bundle by its hash or that of a leg, or None. It needs an embedded EVM rollup."""
+"""Returns the status of a bundle by its hash or that of a leg, or None. It needs an Ethereum rollup."""
 DISCOVER = Method("rpc.discover", NoParams, dict[str, Any], is_open_during_alarm=True)
 """Returns the OpenRPC document of this endpoint."""
 DEV_ACCOUNTS = Method("dev_accounts", NoParams, list[results.DevAccount], _OPTIONAL, is_open_during_alarm=True)

@@ -14,8 +14,8 @@ The replica is the deterministic protocol core. The home is the directory with t
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
@@ -29,14 +29,13 @@ from p2p.network import Network, NetworkConfig
 from p2p.protocols import ChannelName
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.bridge.service import BridgeService
-from sequencer.node.executor.client_runner import check_client
-from sequencer.node.executor.client_services import run_client_services
+from sequencer.node.executor.client_runner import check_client, run_client
 from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.health import HealthMonitor
 from sequencer.node.home.config_file import ConfigError
-from sequencer.node.home.home import Home, check_storage, read_state_file
+from sequencer.node.home.home import Home, check_storage, make_gateway_signer, read_state_file
 from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
 from sequencer.node.home.key_watcher import watch_key_sets
 from sequencer.node.home.peer_directory import PeerDirectory
@@ -47,6 +46,7 @@ from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
+from sequencer.node.rpc.eth.service import ExecutorRole
 from sequencer.node.rpc.evm_backend import NodeEvmBackend
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
@@ -287,11 +287,11 @@ async def _run_services(
         offer_state=None if identity is None else StateServer(genesis.chain_id, identity, store).get,
     )
     evm = NodeEvmBackend(replica, publisher, store.reader, store.archive, hooks.get_time_ns)
-    async with run_client_services(home, replica, driver, backend, log) as external, trio.open_nursery() as nursery:
+    async with _run_executor(home, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
         with _listening_on("rpc.listen"):
-            serve = partial(serve_rpc, backend, rpc, evm=evm, external=external, registry=registry)
+            serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry)
             rpc_port = await nursery.start(serve)
         for task in (
             router.probe_peers,
@@ -316,6 +316,21 @@ async def _run_services(
         if (alarm := replica.get_alarm()) is not None:
             publisher.on_alarm(alarm)
         task_status.started(addresses)
+
+
+@asynccontextmanager
+async def _run_executor(home: Home, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[ExecutorRole | None]:
+    """Run the execution client, if the node has one, and yield what an executor's Ethereum endpoint needs."""
+    if home.keys.executor is None:
+        yield None
+        return
+    role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys))
+    log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
+    if (rollup := check_client(home)) is None:
+        yield role
+        return
+    async with run_client(home, rollup, driver, log) as client:
+        yield replace(role, client=client.geth.call)
 
 
 async def _log_disputes(replica: Replica, publisher: Publisher) -> None:

@@ -117,6 +117,21 @@ class BundleBuilder:
         self._legs: list[Leg] = []
         self._deps: list[Digest] = []
 
+    @property
+    def legs(self) -> tuple[Leg, ...]:
+        """The legs so far."""
+        return tuple(self._legs)
+
+    @property
+    def deps(self) -> tuple[Digest, ...]:
+        """The dependencies so far."""
+        return tuple(self._deps)
+
+    def add_legs(self, legs: Iterable[Leg]) -> BundleBuilder:
+        """Append complete legs."""
+        self._legs += legs
+        return self
+
     def add_leg(
         self,
         rollup: str,

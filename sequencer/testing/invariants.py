@@ -103,9 +103,9 @@ class Sample:
     is_complete: bool = True
     """False if an external rollup is missing because its executor did not respond."""
     client_rollups: dict[str, State] = field(default_factory=dict)
-    """The markers on each anvil rollup. Its state cannot be read by height, so they may be from a later block."""
+    """The markers on each external Ethereum rollup. They may be from a later height."""
     client_wei: dict[str, int] = field(default_factory=dict)
-    """The balances of the checker's accounts on each anvil rollup, plus the fees that they have paid."""
+    """The balances of the checker's accounts on each external Ethereum rollup, plus the fees that they have paid."""
     deposits: Deposits | None = None
     """None without an L1."""
     unread_gwei: int = 0

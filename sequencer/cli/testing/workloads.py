@@ -40,6 +40,7 @@ def example(
             "external_swap",
             "route",
             "rebalance",
+            "mixed",
             "staking",
             "bridge",
             "frontrun",
@@ -50,6 +51,7 @@ def example(
     swaps: Annotated[
         int | None, Option(metavar="N", min=1, max=10_000, help="Encrypted swaps that frontrun sends (default 10).")
     ] = None,
+    geth: Annotated[bool, Option("--geth", help="Let geth run the external rollup of mixed.")] = False,
     as_json: JsonFlag = False,
 ) -> None:
     """Run an example against a devnet.
@@ -66,6 +68,7 @@ def example(
     external_swap  A swap with a payout on an external rollup
     route          A trade through the best pools, then one with a solver
     rebalance      An agent restores a portfolio's target shares across a restart
+    mixed          One bundle on four kinds of rollup, and each way to abort it (starts its own devnet)
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
@@ -75,9 +78,11 @@ def example(
     sys.path.insert(0, str(packaged if packaged.is_dir() else Path(__file__).parents[3]))
     if name != "frontrun":
         reject_options("applies only to the example frontrun", swaps=swaps)
-    if name in ("staking", "bridge", "frontrun"):
+    if name != "mixed":
+        reject_options("applies only to the example mixed", geth=geth or None)
+    if name in ("mixed", "staking", "bridge", "frontrun"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
-        options = {} if swaps is None else {"swaps": swaps}
+        options = {"uses_geth": True} if geth else {} if swaps is None else {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     url = resolve_url(url)
     module = import_module(f"examples.{name}")

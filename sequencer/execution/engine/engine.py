@@ -411,6 +411,7 @@ class ExecutionEngine(ExecutedState):
         sealed = [each for vm in run.vms.values() if isinstance(vm, ExternalEvmVM) for each in vm.sealed]
         for block, state, inputs in sealed:
             self.evm_histories[block.rollup].append(state, inputs, run.header.height)
+        self._external_blocks = sealed
         return tuple(each.block for each in sealed)
 
     def _make_version(self, run: BlockRun, sealed: Sequence[EvmBlock], genesis: Genesis) -> StateVersion:

@@ -29,6 +29,7 @@ from sequencer.execution.engine.history import (
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
+from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.items import fees
@@ -45,7 +46,7 @@ from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.external import ExternalEvmVM
+from sequencer.vm.evm.external import ExternalEvmVM, SealedBlock
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 
@@ -72,6 +73,8 @@ class ExecutedState:
             self._window.append(height)
         self._explanations = ExplanationTable()
         self._admission_runner: EvmRunner | None = None
+        self._external_blocks: Sequence[SealedBlock] = ()
+        """The blocks that this executor sealed at the latest height."""
         self.evm_histories: dict[RollupId, EvmHistory] = {}
         """The recent states of each EVM rollup that this node executes."""
         self._add_evm_histories(is_restored=self.height > 0)
@@ -115,8 +118,13 @@ class ExecutedState:
         latest = self._latest
         entries = tuple(each for each in latest.entries if not self._config.is_external.get(each.namespace))
         states = {each.namespace: latest.states[each.namespace] for each in entries}
-        inputs = {rollup: each.get_inputs(each.numbers[-1]) for rollup, each in self.evm_histories.items()}
-        return ExecutedStates(latest.commitment, entries, states, inputs)
+        histories = self.evm_histories
+        inputs = {rollup: each.get_inputs(each.numbers[-1]) for rollup, each in histories.items() if rollup in states}
+        external: dict[RollupId, Sequence[tuple[StateTree, BlockInputs | None]]] = {}
+        for rollup in (histories.keys() & latest.states.keys()) - states.keys():
+            sealed = [(each.state, each.inputs) for each in self._external_blocks if each.block.rollup == rollup]
+            external[rollup] = sealed or [(latest.states[rollup], None)]
+        return ExecutedStates(latest.commitment, entries, states, inputs, external)
 
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Return a key's latest value, or None if it is absent."""

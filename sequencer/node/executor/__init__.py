@@ -3,6 +3,4 @@
 `geth` has the JSON-RPC methods of that client, and `execution_client` performs the replica's calls with them.
 `payloads` keeps the sealed blocks, from which a client is rebuilt. `client_runner` assembles these parts, and starts
 geth if the operator runs none.
-
-The executor is also a *gateway*: it puts users' transactions into wrappers and pays for them.
 """

@@ -25,6 +25,11 @@ class RpcConfig:
     """Origins whose web pages may call the node or open WebSockets, such as "https://app.example.org", or "*"."""
     trusted_proxies: tuple[str, ...] = ()
     """Addresses or networks, such as "10.0.0.0/8", whose X-Forwarded-For header identifies the client."""
+    executors: tuple[str, ...] = ()
+    """The RPC servers of the executors of external Ethereum rollups, as "ROLLUP=URL" in order of preference. The node
+    relays those rollups' Ethereum methods to them, and trusts their answers. An executor needs them to simulate and
+    accept bundles that also touch those rollups.
+    """
     limits: RpcLimits = field(default_factory=RpcLimits)
     """Limits on RPC clients."""
 
@@ -40,3 +45,10 @@ class RpcConfig:
                 ip_network(proxy)
             except ValueError:
                 raise ValueError(f"trusted_proxies: {proxy!r} must be an IP address or a CIDR network") from None
+        for entry in self.executors:
+            if not re.fullmatch(r"[a-z][a-z0-9-]*=https?://[^\s/]+(/\S*)?", entry):
+                raise ValueError('executors: each entry must be ROLLUP=URL, such as "left=http://10.0.0.5:8600"')
+
+    def list_executor_urls(self, rollup: str) -> list[str]:
+        """Return the URLs that `executors` has for a rollup."""
+        return [entry.partition("=")[2] for entry in self.executors if entry.startswith(f"{rollup}=")]

@@ -32,13 +32,13 @@ from sequencer.node.http.guard import EVM_PATH_PREFIX, LOCAL_ORIGINS, HttpError,
 from sequencer.node.http.jsonrpc import JsonRpc, encode_error
 from sequencer.node.http.limits import MAX_ADDRESSES, FairPool, Throttle
 from sequencer.node.http.metrics import RpcMetrics
-from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError
 from sequencer.node.rpc.block_feed import BlockFeed
 from sequencer.node.rpc.bulk_submission import BulkSubmission
 from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
-from sequencer.node.rpc.dispatch import Handlers, RpcDispatcher
-from sequencer.node.rpc.eth.backend import EvmBackend
-from sequencer.node.rpc.eth.endpoint import Endpoint, make_endpoints
+from sequencer.node.rpc.dispatch import RpcDispatcher
+from sequencer.node.rpc.eth.endpoint import Endpoint
+from sequencer.node.rpc.eth.service import EthereumService
 from sequencer.node.rpc.eth.websocket import Session
 from sequencer.node.rpc.events import read_start_height, stream_events
 from sequencer.node.rpc.methods import HANDLERS
@@ -56,7 +56,12 @@ class RpcApplication:
     """The ASGI application of one node."""
 
     def __init__(
-        self, backend: RpcBackend, guard: RequestGuard, config: RpcConfig, metrics: RpcMetrics, evm: EvmBackend | None
+        self,
+        backend: RpcBackend,
+        guard: RequestGuard,
+        config: RpcConfig,
+        metrics: RpcMetrics,
+        ethereum: EthereumService | None,
     ) -> None:
         self._backend = backend
         self._guard = guard
@@ -71,10 +76,8 @@ class RpcApplication:
         self._feed = BlockFeed(backend)
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
-        endpoints = {} if evm is None else make_endpoints(backend, evm, limits)
-        handlers = dict(HANDLERS)
-        if first := next(iter(endpoints.values()), None):
-            handlers |= first.network_handlers
+        self._ethereum = ethereum
+        handlers = dict(HANDLERS) | (ethereum.handlers if ethereum and ethereum.rollups else {})
         self._routes: dict[str, dict[str, RouteHandler]] = {
             "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
@@ -86,11 +89,6 @@ class RpcApplication:
         }
         for path, file in load_static_files().items():
             self._routes.setdefault(path, {}).update(dict.fromkeys(("GET", "HEAD"), partial(self._handle_file, file)))
-        for path, endpoint in endpoints.items():
-            self._routes[path] = {
-                "POST": partial(self._handle_rpc, RpcDispatcher(backend, endpoint.handlers, limits, metrics)),
-                "GET": partial(self._handle_rpc_websocket, endpoint),
-            }
         self._cors = CORSMiddleware(
             partial(self._report_errors, self._route),
             config.cors_origins,
@@ -101,10 +99,16 @@ class RpcApplication:
             expose_headers=("Retry-After",),
         )
 
-    def add_external_rollup(self, name: str, handlers: Handlers) -> None:
-        """Serve the Ethereum methods of a rollup that an execution client runs. It has no WebSocket (A39)."""
-        dispatcher = RpcDispatcher(self._backend, handlers, self._limits, self._metrics)
-        self._routes[EVM_PATH_PREFIX + name] = {"POST": partial(self._handle_rpc, dispatcher)}
+    def _find_route(self, path: str) -> dict[str, RouteHandler] | None:
+        if path not in self._routes and path.startswith(EVM_PATH_PREFIX) and self._ethereum is not None:
+            if (endpoint := self._ethereum.find_endpoint(path.removeprefix(EVM_PATH_PREFIX))) is None:
+                return None
+            dispatcher = RpcDispatcher(self._backend, endpoint.handlers, self._limits, self._metrics)
+            self._routes[path] = {
+                "POST": partial(self._handle_rpc, dispatcher),
+                "GET": partial(self._handle_rpc_websocket, endpoint),
+            }
+        return self._routes.get(path)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._report_errors(self._admit, scope, receive, send)
@@ -122,9 +126,10 @@ class RpcApplication:
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
         request, path = Request(scope, receive), scope["path"]
-        handlers = {} if path == "*" else self._routes.get(path)
+        handlers = {} if path == "*" else self._find_route(path)
         if handlers is None:
-            routes = (route for route in self._routes if not route.startswith(f"{DASHBOARD_PATH}/"))
+            routes = [route for route in self._routes if not route.startswith((f"{DASHBOARD_PATH}/", EVM_PATH_PREFIX))]
+            routes += [EVM_PATH_PREFIX + each.name for each in self._ethereum.rollups] if self._ethereum else []
             raise HttpError(404, f"unknown route; use one of {', '.join(routes)}")
         allow = {"allow": ", ".join([*handlers, "OPTIONS"])}
         if request.method == "OPTIONS":
@@ -224,7 +229,7 @@ class RpcApplication:
                 await serve(socket, throttle)
             except* DisconnectedError:
                 pass
-            except* (RpcError, DecodeError, UnavailableError, trio.TooSlowError) as errors:
+            except* (RpcError, DecodeError, NotExecutedError, UnavailableError, trio.TooSlowError) as errors:
                 failure = _to_rpc_error(errors.exceptions[0])
                 self._metrics.errors.labels(int(failure.code)).inc()
                 with suppress(DisconnectedError):

@@ -71,6 +71,8 @@ class NodeEvmBackend:
 
     async def read_state(self, rollup: RollupId, number: int) -> StateTree | None:
         state = self._replica.engine.evm_histories[rollup].get(number)
+        if state is None and number == self.get_head(rollup).number:  # An executor can seal many blocks at one height.
+            state = self._replica.engine.find_evm_state(rollup, self.get_durable_height())
         if state is not None or self._archive is None:
             return state
         return await run_metered_thread(
@@ -152,8 +154,14 @@ class NodeEvmBackend:
         if self._is_automining() and (item is None or self._is_executable(item)):
             await self.wait_until_mined({item_id})
 
-    def get_pending_sequence(self, payer: Address) -> int:
-        return self._replica.get_pending_sequence(payer, 0)
+    def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
+        return self._replica.get_pending_sequence(payer, channel)
+
+    def is_undecided(self, item_id: Digest) -> bool:
+        return self._replica.is_pending(item_id) or self._replica.engine.get_pending(item_id) is not None
+
+    def get_latest_state(self, rollup: RollupId) -> StateTree:
+        return self._replica.engine.get_state(rollup)
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         return self._replica.get_pending_sequence(make_evm_account(rollup, address), 0)

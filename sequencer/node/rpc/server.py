@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 import trio
@@ -15,8 +14,8 @@ from sequencer.node.http.guard import RequestGuard
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.application import RpcApplication
 from sequencer.node.rpc.backend import RpcBackend
-from sequencer.node.rpc.dispatch import Handlers
 from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.service import EthereumService, ExecutorRole
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # The trio stubs that libp2p installs lack trio.TaskStatus.
@@ -30,13 +29,13 @@ async def serve_rpc(
     *,
     evm: EvmBackend | None = None,
     registry: CollectorRegistry | None = None,
-    external: Mapping[str, Handlers] | None = None,
+    executor: ExecutorRole | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
 
     `GET /metrics` exposes `registry`, to which the server adds its own metrics. With `evm`, the server has an
-    Ethereum endpoint for each embedded EVM rollup.
+    Ethereum endpoint for each Ethereum rollup. An `executor` of one also runs its gateway.
 
     Raises:
         ListenError: The port cannot be bound.
@@ -44,10 +43,12 @@ async def serve_rpc(
     """
     metrics = RpcMetrics(registry or CollectorRegistry())
     guard = RequestGuard(config, is_devnet=evm is not None and backend.get_dev_accounts() is not None)
-    application = RpcApplication(backend, guard, config, metrics, evm)
-    for name, handlers in (external or {}).items():
-        application.add_external_rollup(name, handlers)
+    ethereum = None if evm is None else EthereumService(backend, evm, config, executor)
+    application = RpcApplication(backend, guard, config, metrics, ethereum)
     connections = ConnectionManager(application, guard, config.limits, metrics)
     listeners = await open_listeners(config.listen, LISTEN_BACKLOG)
     task_status.started(int(listeners[0].socket.getsockname()[1]))
-    await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)
+    async with trio.open_nursery() as nursery:
+        if ethereum is not None:
+            nursery.start_soon(ethereum.run)
+        await serve_listeners(connections.handle, listeners, metrics.accept_failures.inc)

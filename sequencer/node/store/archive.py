@@ -4,6 +4,9 @@ The table `entries` has a row for each height at which a key changed, so the new
 key's value. A *period* is a run of archived heights, whose first height has a row for every key. An archive has one
 period, unless the node could not replay some heights.
 
+An executor also archives its own EVM rollup. One height can seal many of its blocks, so the rows of that rollup have
+block numbers in place of heights, and `external_blocks` has the first block of each block's period.
+
 States wait in a bounded backlog and are written in one transaction per flush, so the database always ends at a whole
 height. `NodeStore` flushes before it saves a snapshot. The replay after a restart therefore restores what a crash lost.
 """
@@ -30,7 +33,7 @@ from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateEntry, StateTree, Writes, iterate_changes
 
 ARCHIVE_FILE = "archive.sqlite"
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 MAX_BACKLOG_HEIGHTS = 1_024
 MAX_BACKLOG_BYTES = 32 << 20
 """Beyond either limit, the thread that adds a height flushes the backlog itself."""
@@ -45,6 +48,8 @@ CREATE TABLE unresolved (
     height INTEGER, namespace INTEGER, resolved_height INTEGER NOT NULL, PRIMARY KEY (height, namespace)) WITHOUT ROWID;
 CREATE TABLE evm_blocks (
     rollup INTEGER, number INTEGER, height INTEGER NOT NULL, inputs BLOB, PRIMARY KEY (rollup, number)) WITHOUT ROWID;
+CREATE TABLE external_blocks (
+    rollup INTEGER, number INTEGER, first INTEGER NOT NULL, inputs BLOB, PRIMARY KEY (rollup, number)) WITHOUT ROWID;
 """
 _READ_ENTRY = """
 SELECT value FROM entries WHERE namespace = ? AND key = ? AND height BETWEEN ? AND ? ORDER BY height DESC LIMIT 1
@@ -55,6 +60,7 @@ WHERE namespace = :namespace AND key >= :prefix AND key < :prefix || char(127) A
 GROUP BY key ORDER BY key
 """
 """SQLite takes `value` from the row with the greatest height. Keys are printable ASCII."""
+_FIND_EXTERNAL_BLOCK = "SELECT first, inputs FROM external_blocks WHERE rollup = ? AND number = ?"
 _REMEDY = f"to rebuild it from the blocks, stop the node and delete {ARCHIVE_FILE}*"
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
 
@@ -186,6 +192,27 @@ class Archive:
             if previous is None or previous.states[rollup].root != states.states[rollup].root:
                 parent = None if previous is None else read_head(previous.states[rollup]).number
                 self._write_evm_blocks(rollup, height, parent, read_head(states.states[rollup]).number, inputs)
+        for rollup, blocks in states.external_blocks.items():
+            earlier = previous.external_blocks.get(rollup) if previous else None
+            last = earlier[-1][0] if earlier else None
+            for state, inputs in blocks:
+                if last is None or last.root != state.root:
+                    self._write_external_block(rollup, last, state, inputs)
+                last = state
+
+    def _write_external_block(
+        self, rollup: RollupId, parent: StateTree | None, state: StateTree, inputs: BlockInputs | None
+    ) -> None:
+        """Record the state after a block. It starts a new period unless `parent` is the state of an archived parent."""
+        number = first = read_head(state).number
+        row = self._db.execute(_FIND_EXTERNAL_BLOCK, (rollup, number - 1)).fetchone()
+        if row and parent is not None and read_head(parent).number == number - 1:
+            first = row[0]
+        else:
+            parent, inputs = StateTree(), None
+        changes = iterate_changes(parent, state)
+        self._insert("entries", ((rollup, key, number, None if new is None else _encode(new)) for key, new in changes))
+        self._insert("external_blocks", [(rollup, number, first, inputs and inputs.to_bytes())])
 
     def _write_evm_blocks(
         self, rollup: RollupId, height: Height, parent: int | None, head: int, inputs: BlockInputs | None
@@ -221,8 +248,10 @@ class Archive:
 
     def get_evm_state(self, rollup: RollupId, number: int) -> ArchivedState | None:
         """Return an EVM rollup's state after the height that sealed a block, or None if that is not archived."""
-        height = self.get_evm_height(rollup, number)
-        return None if height is None else self.get_state(rollup, height)
+        if (height := self.get_evm_height(rollup, number)) is not None:
+            return self.get_state(rollup, height)
+        rows = self.query(_FIND_EXTERNAL_BLOCK, rollup, number)
+        return ArchivedState(self, rollup, range(rows[0][0], number + 1), 0) if rows else None
 
     def get_evm_height(self, rollup: RollupId, number: int) -> Height | None:
         """Return the height that produced an EVM block's state, or None if that is not archived."""
@@ -231,7 +260,7 @@ class Archive:
 
     def get_evm_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return the inputs of an EVM block, or None unless the states before and after it are archived."""
-        row = self._find_evm_block(rollup, number)
+        row = self._find_evm_block(rollup, number) or next(iter(self.query(_FIND_EXTERNAL_BLOCK, rollup, number)), None)
         with _wrap_errors("read"):
             return None if row is None or row[1] is None else BlockInputs.from_bytes(row[1])
 
@@ -258,4 +287,5 @@ class Archive:
 
 
 def _sum_replaced_bytes(states: ExecutedStates) -> int:
-    return sum(state.replaced_bytes for state in states.states.values())
+    external = (blocks[-1][0] for blocks in states.external_blocks.values())
+    return sum(state.replaced_bytes for state in (*states.states.values(), *external))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.block_inputs import BlockInputs
@@ -23,3 +23,7 @@ class ExecutedStates:
     """The system state and the states of the embedded rollups."""
     evm_inputs: Mapping[RollupId, BlockInputs | None]
     """The inputs of each EVM rollup's latest block, or None if the engine has not executed that block."""
+    external_blocks: Mapping[RollupId, Sequence[tuple[StateTree, BlockInputs | None]]] = field(default_factory=dict)
+    """For the EVM rollup that this node executes alone, the state and the inputs of each block that the height sealed.
+    If it sealed none, the only element is the latest state without inputs.
+    """

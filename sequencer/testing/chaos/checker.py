@@ -21,7 +21,8 @@ pay no more than was withdrawn. After healing, every inbox entry must run, every
 checker's anchored withdrawals must be paid. Nodes that are added during the run are checked from the next wait on.
 
 Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
-anvil rollup, conservation covers only the checker's own accounts. A data rollup gets load but has no state to check. A
+external Ethereum rollup, conservation covers only the checker's own accounts, and the executors must agree on the block
+hashes. A data rollup gets load but has no state to check. A
 plug-in gets load only if it has the built-in `set` operation, and otherwise only agreement covers it.
 """
 
@@ -43,9 +44,9 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
-from sequencer.testing.chaos.anvil_state import AnvilStateReader
 from sequencer.testing.chaos.bridge_workload import BridgeWorkload
 from sequencer.testing.chaos.committees import CommitteeHistory
+from sequencer.testing.chaos.external_state import ExternalStateReader, read_markers
 from sequencer.testing.chaos.settlement import SettlementAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.chaos.workload import Workload
@@ -73,6 +74,7 @@ PAGE_BLOCKS = 25
 MAX_THREADS = 512
 VERIFIED_RECEIPTS = 16
 RECEIPT_SECONDS = 10.0
+SEAL_SECONDS = 2.0
 
 
 class ViolationError(AssertionError):
@@ -130,7 +132,7 @@ class Checker:
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
-            rollup.name: AnvilStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
+            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.client_rollups
         }
         self._lock, self._sample_lock = threading.Lock(), threading.Lock()
         self._reported: set[str] = set()
@@ -446,7 +448,10 @@ class Checker:
             unread = [rollup.id for rollup in self.workload.genesis.rollups if rollup not in read]
             sample.unread_gwei = sum(int(sample.system.get(f"reserve/{each}/{ETHER}", 0)) for each in unread)
         for rollup in self.workload.evm_rollups:
-            state = sample.evm_rollups[rollup.name] = self._read_state(node, rollup.name, height)
+            state = self._read_state(node, rollup.name, height)
+            accounts = {each: state.get(f"a/{each[2:]}", "") for each in list(self.workload.client_recipients)}
+            markers = read_markers({each: int(value[18:82] or "0", 16) for each, value in accounts.items()})
+            sample.evm_rollups[rollup.name] = {**state, **markers}
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
             sample.burned_wei[rollup.name] = self._read_burned_wei(node, rollup.name, number)
         for rollup in self.workload.native_rollups:
@@ -464,11 +469,24 @@ class Checker:
         return sample
 
     def _read_client(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
-        """Read an anvil rollup at a block that includes every bundle that had committed at `height` (A39)."""
-        if call(self._urls[executor], "seq_status")["height"] < height:
-            raise CallError(f"{executor} has not reached height {height}")
-        url = f"{self._urls[executor]}/evm/{rollup}"
+        """Read an external Ethereum rollup at a block that includes every bundle that had committed at `height`."""
+        url, decisions = f"{self._urls[executor]}/evm/{rollup}", self.chain.decisions
+        committed = [
+            (decision.height, each.hashes[rollup])
+            for each in list(self.workload.submissions)
+            if rollup in each.hashes and (decision := decisions.get(each.marker.bundle_id))
+            if decision.is_committed and decision.height <= height
+        ]
+        # Blocks follow the order of commits. If the last bundles never appear, the final check finds no state to read.
+        last, deadline = max(committed, default=(0, ""))[0], time.monotonic() + SEAL_SECONDS
+        for digest in (digest for decided, digest in committed if decided == last):
+            while call(url, "eth_getTransactionReceipt", digest) is None:
+                if time.monotonic() > deadline:
+                    raise CallError(f"{executor} has no block with {digest}")
+                time.sleep(POLL_SECONDS)
         number = int(call(url, "eth_blockNumber"), 16)
+        if (fork := self._clients[rollup].find_fork(url, number)) is not None:
+            self._fail("agreement", f"{executor} and another executor disagree on block {fork} of {rollup}")
         # The recipients are listed after the block is chosen, so that none who was paid in it is missing.
         return self._clients[rollup].read(url, number, list(self.workload.client_recipients))
 

@@ -1,9 +1,9 @@
 """Sign and submit the bundles that the checker verifies.
 
-The workload covers built-in, external, data, EVM and anvil rollups, and one bundle in four is designed to abort. One in
-three is encrypted, except on anvil rollups. The workload spends from the devnet's `load` accounts and from the Ethereum
-accounts 1 to 8. Each sequence of an account has at most one undecided bundle, so a lost bundle cannot hide behind
-another, and a stalled chain bounds the backlog.
+The workload covers every kind of rollup and mixed bundles, and one bundle in four is designed to abort. One in three is
+encrypted, except for wrappers. The workload spends from the devnet's `load` accounts and from the Ethereum accounts 1
+to 8. Each sequence of an account has at most one undecided bundle, so a lost bundle cannot hide behind another, and a
+stalled chain bounds the backlog.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,7 @@ from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import DATA_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
@@ -32,15 +32,21 @@ from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Equals
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
-from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.legacy_wrapper import check_wrapped_transactions, make_wrapper_legs
 from sequencer.protocol.share_allocation import allocate_shares
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import SignedItem
-from sequencer.testing.chaos.anvil_state import MARKERS_PER_RECIPIENT, make_marker_key
+from sequencer.sdk.evm.wrappers import draft_wrapper
+from sequencer.testing.chaos.external_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.invariants import Decision, Marker
-from sequencer.testing.load.payments import NO_EXPIRY, SENDERS, sign_creations, sign_payments
+from sequencer.testing.load.payments import (
+    NO_EXPIRY,
+    SENDERS,
+    complete_legs,
+    make_payments,
+    sign_creations,
+    sign_payments,
+)
 from sequencer.testing.rpc import CallError, call
 from sequencer.vm.discovery import find_standard_operations
 
@@ -64,6 +70,8 @@ class Submission:
     """Makes the payer's next sequence number available."""
     encrypted_id: str | None = None
     """Set if `item` is an encrypted bundle. The marker then belongs to its plaintext."""
+    hashes: dict[str, str] = field(default_factory=dict)
+    """For a wrapper, the hash of a transaction on each of its Ethereum rollups."""
     sent_at: float = 0.0
     resend_at: float = 0.0
     accepted_by: str | None = None
@@ -82,8 +90,8 @@ class Workload:
         self._lock = threading.Lock()
         self._operations = {rollup.name: find_standard_operations(rollup) for rollup in self.genesis.rollups}
         self.native_rollups = [rollup for rollup in self.genesis.rollups if "set" in self._operations[rollup.name]]
-        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == EVM_VM]
-        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.vm == CLIENT_VM]
+        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
+        self.client_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
         self.client_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         embedded = [rollup for rollup in self.native_rollups if rollup.kind is RollupKind.EMBEDDED]
@@ -93,10 +101,12 @@ class Workload:
             *([rollup, *embedded[:1]] for rollup in self.genesis.rollups if rollup.vm == DATA_VM),
             *_split(self.evm_rollups),
             *_split(self.client_rollups),
+            *([rollup, *self.evm_rollups[:1], *embedded[:1]] for rollup in self.client_rollups),
+            *([rollup, *embedded[:1]] for rollup in self.evm_rollups[:1] if embedded),
         ]
         if not groups:
             raise LocalError(
-                "rollups: the checker needs a rollup with the VM key_value, transfer, amm, data, evm or anvil"
+                "rollups: the checker needs a rollup with the VM key_value, transfer, amm, data, evm or client"
             )
         self.groups = {"+".join(rollup.name for rollup in group): group for group in groups}
         self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
@@ -131,14 +141,15 @@ class Workload:
         self._refresh_recipients(url)
         with self._lock:
             group, number = next(self._turns)
-            vm, turn = self.groups[group][0].vm, number % ABORT_PERIOD
+            rollups, turn = self.groups[group], number % ABORT_PERIOD
             encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients)
-            if ((vm != EVM_VM or encrypt) and not self._channels) or (vm in (EVM_VM, CLIENT_VM) and not self._evm_keys):
+            is_ethereum, is_evm = bool(rollups[0].chain_id), all(rollup.is_embedded_evm for rollup in rollups)
+            if ((not is_evm or encrypt) and not self._channels) or (is_ethereum and not self._evm_keys):
                 return
-            if vm == CLIENT_VM:
-                submission = self._sign_client(group, turn)
+            if is_ethereum and not is_evm:
+                submission = self._sign_wrapper(group, turn)
             else:
-                submission = (self._sign_evm if vm == EVM_VM else self._sign_native)(group, turn, encrypt)
+                submission = (self._sign_evm if is_evm else self._sign_native)(group, turn, encrypt)
             submission.sent_at = time.monotonic()
             submission.resend_at = submission.sent_at + RESEND_SECONDS
             self.submissions.append(submission)
@@ -244,8 +255,8 @@ class Workload:
             self._encrypt(submission, header, payer, sum(leg.gas for leg in signed.transactions))
         return submission
 
-    def _sign_client(self, group: str, turn: int) -> Submission:
-        """Pay on each anvil rollup as `client_state` describes.
+    def _sign_wrapper(self, group: str, turn: int) -> Submission:
+        """Pay on each Ethereum rollup as `external_state` describes, and set the same marker on any other.
 
         A `load` account pays for the wrapper (A36), because a gateway does not say whether a validator accepted it.
         """
@@ -253,32 +264,23 @@ class Workload:
         if (bit := next(self._marker_bits)) == 0:
             self.client_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
         key, recipient = self._evm_keys.popleft(), self.client_recipients[-1]
-        signed = sign_payments(
-            self.genesis, self._nonces, key, rollups, bytes.fromhex(recipient[2:]), 1 << bit, must_abort
-        )
-        raws = [leg.raw for leg in signed.transactions]
-        transactions = check_wrapped_transactions(raws, NO_EXPIRY, self.genesis.item_rules)
-        assert isinstance(transactions, EvmBundle), transactions
         payer, channel, sequence = self._channels.popleft()
-        wrapper = Bundle(
-            chain_id=self.genesis.chain_id,
-            payer=payer.address,
-            channel=channel,
-            sequence=sequence,
-            valid_from=self._height,
-            valid_until=self._height + VALID_HEIGHTS,
-            decide_within=max(DEFAULT_DECIDE_WITHIN, self.genesis.item_rules.min_decide_within),
-            deps=(),
-            legs=make_wrapper_legs(transactions, payer.address),
-        )
+        marker_key, builder = make_marker_key(recipient, bit), BundleBuilder(self.genesis)
+        chains = [rollup for rollup in rollups if rollup.chain_id]
+        for rollup in rollups[len(chains) :]:
+            builder.add_leg(rollup.name, payer, [operation("set", marker_key, 1)])
+        payments = make_payments(chains, bytes.fromhex(recipient[2:]), 1 << bit)
+        legs = complete_legs(self._nonces, key, payments, must_abort)
+        draft = draft_wrapper(self.genesis, payer.address, [*legs, builder], [key] * len(legs), NO_EXPIRY)
+        wrapper = replace(draft.build(sequence, self._height, channel), valid_until=self._height + VALID_HEIGHTS)
 
         def release(decision: Decision) -> None:
             self._channels.append((payer, channel, sequence + 1))
-            self._release_key(key, signed if decision.is_committed else None)  # An abort leaves no block (A38).
+            self._release_key(key, draft.item if decision.is_committed else None)  # An abort uses no nonce (A36).
 
-        names = tuple(rollup.name for rollup in rollups)
-        marker = Marker(to_hex(wrapper.id), make_marker_key(recipient, bit), names, must_abort)
-        return Submission(group, marker, sign_bundle(wrapper, [payer]).item_bytes, release)
+        marker = Marker(to_hex(wrapper.id), marker_key, tuple(rollup.name for rollup in rollups), must_abort)
+        hashes = {rollup.name: to_hex(digest) for rollup, digest in zip(chains, draft.item.hashes, strict=False)}
+        return Submission(group, marker, sign_bundle(wrapper, [payer]).item_bytes, release, hashes=hashes)
 
     def _release_key(self, key: bytes, included: SignedItem | None) -> None:
         """Make an Ethereum key available again, after the nonces that `included` consumed."""

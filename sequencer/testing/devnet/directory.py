@@ -38,7 +38,7 @@ from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.genesis.executors import get_executor_rollups
 from sequencer.testing.devnet.genesis.rollups import parse_rollups
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network, make_full_node_keys
-from sequencer.testing.devnet.ports import find_free_addresses, is_port_free
+from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
 from sequencer.testing.devnet.profile import Profile, make_development_settings
 
 CONFIG_FILE = "devnet.json"
@@ -239,11 +239,12 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     ports = tuple(config.rpc.listen.port for config in configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
         ports = choose_rpc_ports(len(configs), options.port)
-    changed = []
+    changed, executors = [], _list_executors(configs, ports, options.host)
     for config, port, spare in zip(configs, ports, find_free_addresses(len(configs)), strict=True):
         changes = {
             "rpc.listen": HostPort(options.host or config.rpc.listen.host, port),
             "rpc.cors_origins": options.allowed_origins or None,
+            "rpc.executors": executors or None,
             "p2p.listen": None if config.p2p.listen.port else spare,
             "p2p.gossip": options.is_gossip_enabled,
             "p2p.allowed_peer_ids": tuple(dict.fromkeys(config.p2p.allowed_peer_ids + options.allowed_peer_ids)),
@@ -276,6 +277,16 @@ def _list_fellow_executors(
         if other is not config and config.executor.rollup and other.executor.rollup == config.executor.rollup
     )
     return tuple(f"http://{HostPort('127.0.0.1', each.port) if each.is_wildcard else each}" for each in addresses)
+
+
+def _list_executors(configs: Sequence[NodeConfig], ports: Sequence[int], host: str | None) -> tuple[str, ...]:
+    """Return the setting with which every node can answer for every external Ethereum rollup."""
+    entries = []
+    for config, port in zip(configs, ports, strict=True):
+        listen = HostPort(host or config.rpc.listen.host, port)
+        if rollup := config.executor.rollup:
+            entries.append(f"{rollup}=http://{HostPort(HOST, port) if listen.is_wildcard else listen}")
+    return tuple(entries)
 
 
 def _apply_settings(config: NodeConfig, role: Role, entries: Sequence[str]) -> NodeConfig:

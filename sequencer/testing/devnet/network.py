@@ -151,7 +151,8 @@ def make_genesis(
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
-    gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in clients]
+    chains = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.chain_id}
+    gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in chains]
     seat_owners = [each.stake_account for each in members if isinstance(each, ExecutorMember) and each.stake_account]
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)

@@ -19,7 +19,7 @@ import trio
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
 from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import DATA_VM, EVM_VM, Genesis, Rollup
+from sequencer.protocol.chain.genesis import DATA_VM, Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, get_address
@@ -275,7 +275,7 @@ async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
 
 async def make_traffic(client: Client, bundle_share: float) -> MixedTraffic | EvmTraffic:
     """Create traffic that continues from the senders' current sequence numbers."""
-    evm_rollups = [rollup for rollup in client.genesis.rollups if rollup.vm == EVM_VM]
+    evm_rollups = [rollup for rollup in client.genesis.rollups if rollup.is_embedded_evm]
     if evm_rollups and not _list_builtin_rollups(client.genesis):
         await client.get_status()  # This selects an endpoint that responds.
         return await trio.to_thread.run_sync(EvmTraffic, client.genesis, evm_rollups, client.endpoint.url, bundle_share)

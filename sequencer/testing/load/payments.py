@@ -44,8 +44,25 @@ def sign_payments(
 
     With `must_abort`, a further leg fails after the payments, so that they have to be undone.
     """
-    legs = [Transaction(chain_id=rollup.chain_id, gas=EVM_GAS, to=recipient, value=wei) for rollup in rollups]
-    return _sign_legs(genesis, nonces, key, legs, must_abort, encrypted)
+    return _sign_legs(genesis, nonces, key, make_payments(rollups, recipient, wei), must_abort, encrypted)
+
+
+def make_payments(rollups: Sequence[Rollup], recipient: bytes, wei: int) -> list[Transaction]:
+    """Return a payment on each rollup, without its sender, nonce and fee."""
+    return [Transaction(chain_id=rollup.chain_id, gas=EVM_GAS, to=recipient, value=wei) for rollup in rollups]
+
+
+def complete_legs(
+    nonces: Mapping[tuple[bytes, int | None], int], key: bytes, drafts: Sequence[Transaction], must_abort: bool
+) -> list[Transaction]:
+    """Add the senders, nonces and fees, and with `must_abort` a last leg that fails."""
+    if must_abort:  # The mailbox rejects payments.
+        drafts = [*drafts, Transaction(chain_id=drafts[-1].chain_id, gas=EVM_GAS, to=MAILBOX_ADDRESS, value=1)]
+    legs: list[Transaction] = []
+    for draft in drafts:
+        nonce = nonces[key, draft.chain_id] + sum(leg.chain_id == draft.chain_id for leg in legs)
+        legs.append(structs.replace(draft, sender=get_address(key), nonce=nonce, max_fee_per_gas=MAX_FEE_PER_GAS))
+    return legs
 
 
 def sign_creations(
@@ -74,12 +91,7 @@ def _sign_legs(
     must_abort: bool,
     encrypted: BundleHeader | None,
 ) -> SignedItem:
-    if must_abort:  # The mailbox rejects payments.
-        drafts = [*drafts, Transaction(chain_id=drafts[-1].chain_id, gas=EVM_GAS, to=MAILBOX_ADDRESS, value=1)]
-    legs: list[Transaction] = []
-    for draft in drafts:
-        nonce = nonces[key, draft.chain_id] + sum(leg.chain_id == draft.chain_id for leg in legs)
-        legs.append(structs.replace(draft, sender=get_address(key), nonce=nonce, max_fee_per_gas=MAX_FEE_PER_GAS))
+    legs = complete_legs(nonces, key, drafts, must_abort)
     if encrypted is not None:
         legs = [add_plaintext_marker(leg, encrypted) for leg in legs]
     return bind_and_sign(genesis.chain_id, legs, [key] * len(legs), NO_EXPIRY)

@@ -1,12 +1,17 @@
-"""Ethereum JSON-RPC for the embedded EVM rollups, at `/evm/<name>` (`specs/eth-rpc.md`).
+"""Ethereum JSON-RPC for every Ethereum rollup, at `/evm/<name>` (`specs/eth-rpc.md`).
 
+service      assembles the endpoints, and routes bundles
 endpoint     the method table of one rollup
+sources/     hide who executes a rollup: this node, its execution client, or another node
+gateway/     puts transactions for external rollups into wrappers
+pool         the transactions that wait for a block
+chain_methods  the methods that need a rollup's state in this program
 websocket    calls and subscriptions on a WebSocket
 queries      accounts, blocks, transactions and receipts
 fees         suggested and past fees
 submission   sends transactions and bundles, and reports on bundles
 receipts     explains a receipt, and waits for one
-txpool       shows the mempool
+txpool       shows the pool
 logs         searches for logs
 filters      polled filters, and the cursors that subscriptions share with them
 calls        runs unsigned transactions and estimates their gas

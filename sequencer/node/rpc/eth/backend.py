@@ -14,7 +14,7 @@ from sequencer.protocol.state.state_tree import StateTree
 
 
 class EvmBackend(Protocol):
-    """The queries about embedded EVM rollups. Any of them may raise `UnavailableError`."""
+    """The queries about the EVM rollups that the node executes. Any of them may raise `UnavailableError`."""
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
@@ -69,8 +69,14 @@ class EvmBackend(Protocol):
     def list_reverts(self, rollup: RollupId, seen: int | None) -> tuple[list[int], int]:
         """Return the heads after the recent durable reverts but the first `seen`, and the number of reverts (A44)."""
 
-    def get_pending_sequence(self, payer: Address) -> int:
-        """Return the sequence number for the next item on a payer's first channel."""
+    def get_pending_sequence(self, payer: Address, channel: int = 0) -> int:
+        """Return the sequence number for the next item on a payer's channel."""
+
+    def is_undecided(self, item_id: Digest) -> bool:
+        """Return whether an item is in the mempool, or is ordered and pending."""
+
+    def get_latest_state(self, rollup: RollupId) -> StateTree:
+        """Return the state after the latest executed block, which may not be on disk yet."""
 
     def get_pending_nonce(self, rollup: RollupId, address: bytes) -> int:
         """Return the account's lowest nonce that is neither executed nor in the mempool."""

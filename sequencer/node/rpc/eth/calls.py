@@ -200,8 +200,8 @@ async def open_next_block(
 ) -> CallState:
     """Return the start of the block that would be sealed now, or that follows an older block by one second."""
     runner = chain.backend.make_runner()
-    vm = runner.vms[chain.rollup.id]
-    tree, environment = vm.snapshot(), vm.get_environment(runner.evm_block)
+    tree = chain.backend.get_latest_state(chain.rollup.id)
+    environment = chain.make_vm(tree).get_environment(runner.block if chain.rollup.executors else runner.evm_block)
     peers: PeerStates = {key: runner.vms[peer.rollup.id].snapshot() for key, peer in chain.peers.items()}
     if block not in _PRESENT:
         parent = layout.read_head(tree := await chain.get_state(block))
@@ -234,7 +234,7 @@ async def estimate_gas(slots: ExecutionSlots, chain: Chain, params: api.CallPara
     """Return a gas limit with which the transaction succeeds in the block after the given one."""
     async with slots.hold():
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
-        transaction = state.read(params.transaction, chain.genesis.parameters.evm_max_item_gas)
+        transaction = state.read(params.transaction, chain.max_gas)
         execution = await state.try_gas(transaction, transaction.gas)
         if execution.error == "out of gas":
             raise make_error(f"gas required exceeds allowance ({transaction.gas})")

@@ -13,9 +13,11 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId, BlockNumber
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.pool import MempoolView, Pool
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.block import EMPTY_LIST_ROOT, EvmBlock, Header
 from sequencer.protocol.ethereum.state import read_head
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.evm.engine import RESPONSIVE_WAIT_SECONDS, Engine
@@ -54,11 +56,18 @@ def _accept_all(bloom: int) -> bool:
 class Chain:
     """Resolves the block numbers, tags and hashes of one rollup. A block that the node lacks raises error 4444."""
 
-    def __init__(self, backend: EvmBackend, genesis: Genesis, rollup: Rollup, limits: RpcLimits) -> None:
+    def __init__(
+        self, backend: EvmBackend, genesis: Genesis, rollup: Rollup, limits: RpcLimits, pool: Pool | None = None
+    ) -> None:
+        """The `pool` defaults to the node's mempool."""
         self.backend = backend
         self.genesis = genesis
         self.rollup = rollup
         self.limits = limits
+        self.pool = pool or MempoolView(backend, rollup)
+        self.parameters = rollup.apply_gas_rate(genesis.parameters)
+        self.max_gas = MAX_WRAPPER_GAS if rollup.executors else genesis.parameters.evm_max_item_gas
+        """The highest gas limit of a transaction."""
 
     @property
     def head(self) -> Header:
@@ -76,7 +85,7 @@ class Chain:
 
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
-        return EvmVM(self.rollup, self.genesis.parameters, Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS), state)
+        return EvmVM(self.rollup, self.parameters, Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS), state)
 
     def resolve_number(self, block: BlockNumber | None) -> int:
         """Return the number of a tag. Blocks are final at once, so all tags but `earliest` mean the head."""

@@ -26,17 +26,17 @@ def suggest_tip(base_fee: int) -> int:
 
 async def get_priority_fee(chain: Chain, params: NoParams) -> str:
     """Return a priority fee for the next block."""
-    return hex(suggest_tip(compute_next_base_fee(chain.head, chain.genesis.parameters)))
+    return hex(suggest_tip(compute_next_base_fee(chain.head, chain.parameters)))
 
 
 async def get_base_fee(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block."""
-    return hex(compute_next_base_fee(chain.head, chain.genesis.parameters))
+    return hex(compute_next_base_fee(chain.head, chain.parameters))
 
 
 async def get_gas_price(chain: Chain, params: NoParams) -> str:
     """Return the base fee of the next block plus the suggested priority fee."""
-    base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
+    base_fee = compute_next_base_fee(chain.head, chain.parameters)
     return hex(base_fee + suggest_tip(base_fee))
 
 
@@ -60,7 +60,7 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         if percentiles:
             rewards.insert(0, await run_on_block(block, partial(_compute_rewards, percentiles)))
     fees = [header.base_fee_per_gas for header in headers]
-    fees += [compute_next_base_fee(header, chain.genesis.parameters) for header in headers[-1:]]
+    fees += [compute_next_base_fee(header, chain.parameters) for header in headers[-1:]]
     history: Json = {
         "oldestBlock": hex(newest + 1 - len(headers)),
         "baseFeePerGas": list(map(hex, fees)),

@@ -16,13 +16,13 @@ import trio
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
-from sequencer.node.http.cpu_budget import cpu_checkpoint, get_client
+from sequencer.node.http.cpu_budget import get_client
 from sequencer.node.http.limits import FairPool
-from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.logs import MAX_BLOCK_RANGE, LogMatcher, get_logs, search_logs
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.logs import MAX_BLOCK_RANGE, LogMatcher
 from sequencer.node.rpc.eth.objects import Json
+from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import Header
 
 FILTER_IDLE_SECONDS = 300.0
 """A filter that is not polled for this long is removed, as in geth."""
@@ -44,42 +44,38 @@ class Cursor(Protocol):
 class _RevertWatch:
     """Moves a position back when a test control has reverted the chain (A44)."""
 
-    def __init__(self, chain: Chain) -> None:
-        self._chain = chain
-        _, self._seen = chain.backend.list_reverts(chain.rollup.id, None)
+    def __init__(self, source: ChainSource) -> None:
+        self._source = source
+        _, self._seen = source.list_reverts(None)
 
     def rewind(self, position: int) -> int:
-        heads, self._seen = self._chain.backend.list_reverts(self._chain.rollup.id, self._seen)
+        heads, self._seen = self._source.list_reverts(self._seen)
         return min([position, *(head + 1 for head in heads)])
 
 
 class BlockCursor:
-    """Reports each new block."""
+    """Reports each block after `head`."""
 
     units = FILTER_UNITS
 
-    def __init__(self, chain: Chain, describe: Callable[[Header], object]) -> None:
-        self._chain = chain
+    def __init__(self, source: ChainSource, head: int, describe: Callable[[Json], object]) -> None:
+        self._source = source
         self._describe = describe
-        self._next = chain.head.number + 1
-        self._reverts = _RevertWatch(chain)
+        self._next = head + 1
+        self._reverts = _RevertWatch(source)
 
     async def poll(self) -> Sequence[object]:
+        head = await self._source.get_head_number()
         self._next = self._reverts.rewind(self._next)
-        start, stop = self._next, min(self._chain.head.number + 1, self._next + MAX_HEADERS_PER_POLL)
-        events: list[object] = []
-        while start < stop:
-            await cpu_checkpoint()
-            blocks, start = await self._chain.read_blocks(range(start, stop))
-            events += [self._describe(block.header) for block in blocks]
-        self._next = start
-        return events
+        headers = await self._source.read_headers(range(self._next, min(head + 1, self._next + MAX_HEADERS_PER_POLL)))
+        self._next += len(headers)
+        return list(map(self._describe, headers))
 
 
 class LogCursor:
-    """Reports the matching logs of new blocks. As in geth, the range only restricts which new blocks count."""
+    """Reports the matching logs of the blocks after `head`. As in geth, the range only restricts which ones count."""
 
-    def __init__(self, chain: Chain, criteria: api.LogCriteria) -> None:
+    def __init__(self, source: ChainSource, head: int, criteria: api.LogCriteria) -> None:
         if criteria.block_hash is not None:
             raise DecodeError("$.filter.blockHash", "cannot be watched; use eth_getLogs")
         first = criteria.from_block if isinstance(criteria.from_block, int) else 0
@@ -87,30 +83,35 @@ class LogCursor:
         if first > self._last:
             raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
         self.criteria = criteria
-        self._chain = chain
+        self._source = source
         self._matcher = LogMatcher(criteria)
-        self._first, self._next = first, max(chain.head.number + 1, first)
-        self._reverts = _RevertWatch(chain)
+        self._first, self._next = first, max(head + 1, first)
+        self._reverts = _RevertWatch(source)
         self.units = FILTER_UNITS + self._matcher.size
 
     async def poll(self) -> Sequence[object]:
+        head = await self._source.get_head_number()
         self._next = max(self._reverts.rewind(self._next), self._first)
-        stop = min(self._chain.head.number, self._last, self._next + MAX_BLOCK_RANGE) + 1
-        logs, self._next = await search_logs(self._chain, self._matcher, range(self._next, stop))
+        stop = min(head, self._last, self._next + MAX_BLOCK_RANGE) + 1
+        logs, self._next = await self._source.search_logs(self._matcher, range(self._next, stop))
         return logs
 
 
 class PendingCursor:
-    """Reports the hashes of the transactions that enter this node's mempool."""
+    """Reports the hashes of the transactions that enter the rollup's pool."""
 
     units = FILTER_UNITS
 
-    def __init__(self, chain: Chain) -> None:
-        self._chain = chain
-        _, self._seen = chain.backend.list_arrivals(chain.rollup.id, None)
+    def __init__(self, source: ChainSource, seen: int) -> None:
+        self._source = source
+        self._seen = seen
+
+    @classmethod
+    async def open(cls, source: ChainSource) -> PendingCursor:
+        return cls(source, (await source.list_arrivals(None))[1])
 
     async def poll(self) -> Sequence[object]:
-        hashes, self._seen = self._chain.backend.list_arrivals(self._chain.rollup.id, self._seen)
+        hashes, self._seen = await self._source.list_arrivals(self._seen)
         return hashes
 
 
@@ -168,29 +169,29 @@ class FilterTable:
         found.polled_at = trio.current_time()
         return found
 
-    async def watch_logs(self, chain: Chain, params: api.LogParams) -> str:
-        return self._add(LogCursor(chain, params.filter))
+    async def watch_logs(self, source: ChainSource, params: api.LogParams) -> str:
+        return self._add(LogCursor(source, await source.get_head_number(), params.filter))
 
-    async def watch_blocks(self, chain: Chain, params: NoParams) -> str:
-        return self._add(BlockCursor(chain, lambda header: header.hash))
+    async def watch_blocks(self, source: ChainSource, params: NoParams) -> str:
+        return self._add(BlockCursor(source, await source.get_head_number(), lambda header: header["hash"]))
 
-    async def watch_pending(self, chain: Chain, params: api.PendingFilterParams) -> str:
+    async def watch_pending(self, source: ChainSource, params: api.PendingFilterParams) -> str:
         if params.hydrated:
             raise DecodeError("$.hydrated", "is not supported; pass the hashes to eth_getTransactionByHash")
-        return self._add(PendingCursor(chain))
+        return self._add(await PendingCursor.open(source))
 
-    async def get_changes(self, chain: Chain, params: api.FilterParams) -> Sequence[object]:
+    async def get_changes(self, source: ChainSource, params: api.FilterParams) -> Sequence[object]:
         found = self._get(params.id)
         async with found.lock:
             return await found.cursor.poll()
 
-    async def get_logs(self, chain: Chain, params: api.FilterParams) -> list[Json]:
+    async def get_logs(self, source: ChainSource, params: api.FilterParams) -> list[Json]:
         cursor = self._get(params.id).cursor
         if not isinstance(cursor, LogCursor):
             raise make_error("filter not found")
-        return await get_logs(chain, api.LogParams(cursor.criteria))
+        return await source.get_logs(cursor.criteria)
 
-    async def uninstall(self, chain: Chain, params: api.FilterParams) -> bool:
+    async def uninstall(self, source: ChainSource, params: api.FilterParams) -> bool:
         self.remove_idle()
         if is_known := params.id in self._filters:
             self._remove(params.id)

@@ -25,6 +25,7 @@ class LogMatcher:
     """Matches logs against the addresses and topics of a filter object."""
 
     def __init__(self, criteria: api.LogCriteria) -> None:
+        self.criteria = criteria
         self._alternatives = [each or frozenset() for each in (criteria.address, *(criteria.topics or ()))]
         selective = [values for values in self._alternatives if 0 < len(values) <= MAX_BLOOM_ALTERNATIVES]
         self._bloom_bits = [[compute_bloom_bits(value) for value in values] for values in selective]

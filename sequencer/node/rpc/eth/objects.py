@@ -158,7 +158,7 @@ class BlockFormatter:
         included, transaction = self.block.transactions[index], self.decode(index)
         bundle = {} if included.item_id == transaction.hash else {"bundleHash": included.item_id}
         return {
-            **bundle,
+            **({"wrapperId": included.item_id} if self.block.is_external else bundle),
             **({"revertData": included.revert_data} if included.revert_data else {}),
             **_format_links(included),
             **self._position,

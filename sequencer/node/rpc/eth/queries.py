@@ -31,7 +31,7 @@ async def get_balance(chain: Chain, params: api.AccountParams) -> str:
 async def get_nonce(chain: Chain, params: api.AccountParams) -> str:
     """Return an account's nonce. The tag `pending` also counts its gapless transactions in the mempool."""
     if params.block == "pending":
-        return hex(chain.backend.get_pending_nonce(chain.rollup.id, params.address))
+        return hex(await chain.pool.get_pending_nonce(params.address))
     return hex(read_account(await chain.get_state(params.block), params.address).nonce)
 
 
@@ -133,8 +133,9 @@ async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
 
 async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
     """Return a transaction from the mempool, or its block and index."""
-    pending = chain.backend.get_pending_transaction(digest)
-    if pending is not None and pending.chain_id is not None:
+    pending = chain.pool.get_transaction(digest)
+    # A gateway forgets a transaction only some time after its block was stored.
+    if pending is not None and pending.chain_id is not None and not chain.rollup.executors:
         return pending if pending.chain_id == chain.rollup.chain_id else None
     await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
     block = await chain.find_block(digest)

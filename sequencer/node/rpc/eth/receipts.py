@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import BytesDataError, ErrorCode, explain_abort
+from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
-from sequencer.node.rpc.eth import queries, submission
+from sequencer.node.rpc.eth import queries
 from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.objects import Json
+from sequencer.protocol.primitives import Digest
 
 WAIT_SHARE = 0.8
 """The part of `max_request_seconds` for which a call may wait, so that its own error precedes that of the request."""
@@ -31,13 +35,19 @@ async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) ->
     return receipt | {"abortReason": reason}
 
 
-async def send_and_wait(node: RpcBackend, chain: Chain, params: api.SyncSendParams) -> Json:
+async def send_and_wait(
+    node: RpcBackend,
+    limits: RpcLimits,
+    send: Callable[[api.DataParams], Awaitable[bytes]],
+    find_receipt: Callable[[Digest], Awaitable[Json | None]],
+    params: api.SyncSendParams,
+) -> Json:
     """Submit a signed transaction and return its receipt, or raise error 4 with its hash (EIP-7966)."""
-    seconds = WAIT_SHARE * chain.limits.max_request_seconds
+    seconds = WAIT_SHARE * limits.max_request_seconds
     seconds = min(seconds, params.timeout / 1_000) if params.timeout else seconds
     deadline, updates = trio.current_time() + seconds, 0
-    digest = await submission.send_transaction(node, chain, api.DataParams(params.data))
-    while (receipt := await get_receipt(node, chain, api.HashParams(digest))) is None:
+    digest = await send(api.DataParams(params.data))
+    while (receipt := await find_receipt(digest)) is None:
         if trio.current_time() >= deadline:
             problem = f"the transaction was added to the mempool but was not included within {seconds:g} s"
             raise BytesDataError(ErrorCode.NOT_FINAL, f"{problem}; poll eth_getTransactionReceipt", digest)

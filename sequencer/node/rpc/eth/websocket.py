@@ -21,10 +21,9 @@ from sequencer.node.http.jsonrpc import JsonRpc
 from sequencer.node.http.limits import MESSAGE_UNITS, Throttle
 from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
-from sequencer.node.rpc.eth.chain import Chain
 from sequencer.node.rpc.eth.endpoint import Endpoint
 from sequencer.node.rpc.eth.filters import BlockCursor, Cursor, Filter, LogCursor, PendingCursor, make_filter_id
-from sequencer.node.rpc.eth.objects import format_header
+from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.errors import DecodeError
 
 MAX_SUBSCRIPTIONS = 128
@@ -66,17 +65,18 @@ class Session:
             for subscription in self._subscriptions.values():
                 endpoint.filters.pool.release(subscription)
 
-    async def _subscribe(self, chain: Chain, params: api.SubscribeParams) -> str:
+    async def _subscribe(self, source: ChainSource, params: api.SubscribeParams) -> str:
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             message = f"a connection may have {MAX_SUBSCRIPTIONS} subscriptions; unsubscribe or open another"
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "subscriptions"})
-        subscription, subscription_id = Filter(_make_cursor(chain, params), self._connection.abort), make_filter_id()
+        cursor = await _make_cursor(source, params)
+        subscription, subscription_id = Filter(cursor, self._connection.abort), make_filter_id()
         self._endpoint.filters.remove_idle()
         subscription.reserve(self._endpoint.filters.pool)
         self._subscriptions[subscription_id] = subscription
         return hex(subscription_id)
 
-    async def _unsubscribe(self, chain: Chain, params: api.FilterParams) -> bool:
+    async def _unsubscribe(self, source: ChainSource, params: api.FilterParams) -> bool:
         if (subscription := self._subscriptions.pop(params.id, None)) is not None:
             self._endpoint.filters.pool.release(subscription)
         return subscription is not None
@@ -101,12 +101,12 @@ class Session:
             await self._socket.send(message)
 
 
-def _make_cursor(chain: Chain, params: api.SubscribeParams) -> Cursor:
+async def _make_cursor(source: ChainSource, params: api.SubscribeParams) -> Cursor:
     match params.kind:
         case "newHeads":
-            return BlockCursor(chain, format_header)
+            return BlockCursor(source, await source.get_head_number(), lambda header: header)
         case "logs":
-            return LogCursor(chain, params.filter or api.LogCriteria())
+            return LogCursor(source, await source.get_head_number(), params.filter or api.LogCriteria())
         case "newPendingTransactions":
-            return PendingCursor(chain)
+            return await PendingCursor.open(source)
     raise DecodeError("$.kind", "must be newHeads, logs or newPendingTransactions")

@@ -28,7 +28,7 @@ async def create_access_list(slots: ExecutionSlots, chain: Chain, params: api.Ca
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
     async with slots.hold():
         state = await open_next_block(chain, params.block, params.overrides, params.block_overrides)
-        transaction = state.read(params.transaction, chain.genesis.parameters.evm_max_item_gas)
+        transaction = state.read(params.transaction, chain.max_gas)
         for _ in range(MAX_ROUNDS):
             checkpoint = state.checkpoint()
             execution = await Recorder(chain).trace_call(state, transaction, tracer)

@@ -115,7 +115,7 @@ class _Simulation:
         self._next = environment._replace(
             number=header.number + 1,
             timestamp=min(header.timestamp + 1, U64_MAX),
-            base_fee=compute_next_base_fee(header, self._chain.genesis.parameters),
+            base_fee=compute_next_base_fee(header, self._chain.parameters),
             prev_randao=keccak(header.hash),
         )
 
@@ -169,7 +169,7 @@ class _Simulation:
             gas_limit=environment.gas_limit,
             gas_used=gas_used,
             timestamp=environment.timestamp,
-            extra_data=encode_excess(parent, gas_used, environment.timestamp, self._chain.genesis.parameters),
+            extra_data=encode_excess(parent, gas_used, environment.timestamp, self._chain.parameters),
             prev_randao=environment.prev_randao,
             base_fee_per_gas=environment.base_fee,
         )

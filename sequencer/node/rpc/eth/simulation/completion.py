@@ -18,7 +18,7 @@ from sequencer.protocol.ethereum.transaction import ACCESS_LIST, LEGACY, Transac
 async def complete_call(slots: ExecutionSlots, chain: Chain, call: api.CallObject) -> Transaction:
     """Return an unsigned transaction for the next block, or raise the error of `eth_estimateGas`."""
     gas = call.gas or int(await calls.estimate_gas(slots, chain, api.CallParams(call)), 16)
-    base_fee = compute_next_base_fee(chain.head, chain.genesis.parameters)
+    base_fee = compute_next_base_fee(chain.head, chain.parameters)
     transaction = calls.read_call(call, await chain.get_state(None), base_fee, gas, "$.transaction")
     if call.gas_price is None:
         tip = suggest_tip(base_fee) if call.max_priority_fee_per_gas is None else call.max_priority_fee_per_gas
@@ -26,7 +26,7 @@ async def complete_call(slots: ExecutionSlots, chain: Chain, call: api.CallObjec
         transaction = structs.replace(transaction, max_fee_per_gas=max_fee, max_priority_fee_per_gas=min(tip, max_fee))
     elif not transaction.authorizations:
         transaction = structs.replace(transaction, type=LEGACY if call.access_list is None else ACCESS_LIST)
-    nonce = chain.backend.get_pending_nonce(chain.rollup.id, transaction.sender) if call.nonce is None else call.nonce
+    nonce = await chain.pool.get_pending_nonce(transaction.sender) if call.nonce is None else call.nonce
     return structs.replace(transaction, chain_id=call.chain_id or chain.rollup.chain_id, nonce=nonce)
 
 

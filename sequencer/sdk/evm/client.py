@@ -1,44 +1,32 @@
-"""A client for EVM rollups, which sends Ethereum transactions and atomic bundles of them.
-
-Example:
-    async with EvmClient("http://127.0.0.1:8600") as client:
-        data = encode_call("transfer(address,uint256)", recipient, 5)
-        outcome = await client.send_bundle([Call("evm-a", token, data, key=key), Call("evm-b", token, data, key=key)])
-
-Addresses are 20 bytes, keys are 32 bytes, and amounts are in wei. Whether a bundle committed is verified against the
-genesis. Call results, logs, gas and revert reasons are the node's report.
-
-For a rollup that runs on anvil, the URLs must include one of its executors. Such rollups cannot simulate bundles.
-"""
+"""The client that sends transactions and bundles to the Ethereum rollups of a network."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field, replace
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from typing import Any, Self, TypeAlias
+from weakref import WeakValueDictionary
 
 import anyio
 from anyio.abc import AsyncResource
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
-from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.errors import ErrorCode
-from sequencer.api.ethereum import Data, Quantity, format_authorization, read_data, read_quantity
+from sequencer.api.ethereum import Quantity, format_authorization, read_data, read_quantity
 from sequencer.api.results import DROPPED_STATUSES, AccountResponse
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
-from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
-from sequencer.protocol.ethereum.binding import MARKER_GAS, add_marker, compute_binding
+from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.transaction import (
-    ADDRESS_BYTES,
     DYNAMIC_FEE,
     SET_CODE,
     Transaction,
@@ -46,27 +34,19 @@ from sequencer.protocol.ethereum.transaction import (
     sign_transaction,
 )
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
 from sequencer.protocol.items.evm_bundle import (
-    PLAINTEXT_MARKER_ADDRESS,
     EvmBundle,
-    EvmTerms,
-    compute_evm_bundle_id,
-    encode_evm_item,
-    hash_conditions,
 )
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.legacy_wrapper import make_wrapper_legs
+from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
-from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.light import VerifiedReceipt, verify_receipt
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
-from sequencer.sdk.builder import DEFAULT_VALID_HEIGHTS, Account
+from sequencer.sdk.builder import DEFAULT_VALID_HEIGHTS, Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, make_unfunded_error
-from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
     ClientError,
     DroppedError,
@@ -74,151 +54,23 @@ from sequencer.sdk.errors import (
     ResponseError,
     UnreachableError,
 )
+from sequencer.sdk.evm.signing import add_plaintext_marker, bind_and_sign, check_covers
+from sequencer.sdk.evm.types import BundleReport, Call, Conditions, LegReport, Outcome, RevertedError, SignedItem
+from sequencer.sdk.evm.wrappers import WrapperDraft, draft_wrapper, list_messages, open_wrapper
 from sequencer.sdk.transport import Backoff, Endpoint
 
 DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1
 """The encrypted bundle's window limits a plaintext. One that expired earlier would be revealed without running."""
-GATEWAY_POLL_SECONDS = 0.2
+GATEWAY_POLL_SECONDS = 0.1
+EXECUTOR_BLOCK_SECONDS = 15.0
 FEE_HEADROOM = 2
 """The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42)."""
 ENCRYPTED_FEE_HEADROOM = 16
 """The same for a plaintext, which would be revealed without running if the base fee exceeded its maximum fee."""
 
-Conditions: TypeAlias = Sequence[Mapping[str, Any]]
-"""ERC-7796 options as JSON, each with a `chainId`, such as `[{"chainId": 901, "blockNumberMax": 70}]` (A31)."""
 _Sender: TypeAlias = tuple[int, bytes]
 """A chain id and an address."""
-
-
-@dataclass(frozen=True, slots=True)
-class Call:
-    """An unsigned transaction, which may be a leg of a bundle. The client fills in the fields that are None."""
-
-    rollup: str | int
-    """The rollup's name or EIP-155 chain id."""
-    to: bytes
-    """Empty for a contract creation."""
-    data: bytes = b""
-    _: KW_ONLY
-    key: bytes | None = field(default=None, repr=False)
-    """The sender's private key. A read or a simulation without one comes from the zero address."""
-    value: int = 0
-    gas: int | None = None
-    nonce: int | None = None
-    max_fee_per_gas: int | None = None
-    """The sender pays only the base fee and the tip, but must be able to afford this."""
-    max_priority_fee_per_gas: int = 0
-    """A tip buys priority in the mempool while the rollup is congested."""
-    authorizations: tuple[Authorization, ...] = ()
-    """Signed EIP-7702 authorizations. A leg of a bundle cannot have any."""
-
-    @property
-    def sender(self) -> bytes:
-        return bytes(ADDRESS_BYTES) if self.key is None else get_address(self.key)
-
-
-@dataclass(frozen=True, slots=True)
-class SignedItem:
-    """A signed bundle or plain transaction."""
-
-    transactions: tuple[Transaction, ...]
-    valid_until: int = 0
-    """The last block timestamp, in seconds, at which a bundle may execute. It is 0 for a plain transaction."""
-    conditions: Conditions = ()
-
-    @property
-    def hashes(self) -> tuple[bytes, ...]:
-        return tuple(transaction.hash for transaction in self.transactions)
-
-    @property
-    def id(self) -> Digest:
-        """The bundle hash, or the hash of a plain transaction."""
-        return compute_evm_bundle_id(self.hashes) if self.valid_until else self.hashes[0]
-
-    @property
-    def item_bytes(self) -> bytes:
-        """The encoding as an item."""
-        raws = [transaction.raw for transaction in self.transactions]
-        return encode_evm_item(raws, self.valid_until, expand_evm_conditions(self.conditions))
-
-
-@dataclass(frozen=True, slots=True)
-class LegResult:
-    """What a node reports about one executed or simulated transaction."""
-
-    chain_id: int
-    gas_used: int
-    error: str | None
-    """Why this leg failed, such as "execution reverted: insufficient output"."""
-    output: bytes
-    """The revert data. A simulation also has the return data of a successful leg."""
-    gas_estimate: int
-    """In a simulation, a gas limit that suffices for the signed leg."""
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """The result of a bundle or plain transaction, or of its simulation."""
-
-    is_committed: bool
-    reason: str
-    """The abort reason, such as `NO:evm-b:REVERT@legs[1]`."""
-    legs: tuple[LegResult, ...]
-    item: SignedItem | None = None
-    height: Height | None = None
-    """The sequencer's block height. Like `item`, it is None for a simulation."""
-    encrypted: EncryptedItem | None = None
-    """The encrypted bundle that carried `item`, with the fee that its payer paid."""
-
-    @property
-    def error(self) -> str | None:
-        """The failed leg with its decoded revert reason, or else the abort reason. None after a commit."""
-        errors = (
-            f"leg {index} on chain {leg.chain_id}: {leg.error}" for index, leg in enumerate(self.legs) if leg.error
-        )
-        return None if self.is_committed else next(errors, self.reason)
-
-    def require_commit(self) -> Self:
-        """Return this outcome, or raise `RevertedError` if it is an abort."""
-        if self.is_committed:
-            return self
-        subject = "the simulation" if self.item is None else to_hex(self.item.id)
-        data = next((leg.output for leg in self.legs if leg.error), b"")
-        raise RevertedError(f"{subject} aborted: {self.error}", data, self)
-
-
-class RevertedError(ClientError):
-    """A call, transaction or bundle failed. Nothing was sent unless `outcome.item` is set."""
-
-    reason = "reverted"
-
-    def __init__(self, message: str, revert_data: bytes, outcome: Outcome | None = None) -> None:
-        super().__init__(message)
-        self.revert_data = revert_data
-        self.outcome = outcome
-
-
-class _LegReport(Struct, rename="camel"):
-    chain_id: Quantity
-    gas_used: Quantity | None = None
-    gas_estimate: Quantity | None = None
-    error: str | None = None
-    output: Data | None = None
-    revert_data: Data | None = None
-
-    def to_result(self) -> LegResult:
-        output = self.revert_data or self.output or b""
-        return LegResult(self.chain_id, self.gas_used or 0, self.error, output, self.gas_estimate or 0)
-
-
-class _BundleReport(Struct, rename="camel"):
-    status: str
-    legs: list[_LegReport]
-    reason: str | None = None
-    envelope_id: Hex32 = b""
-    """Like `payer`, it is only set for external rollups (A39)."""
-    payer: Hex32 = b""
 
 
 class _TransactionLink(Struct, rename="camel"):
@@ -236,7 +88,7 @@ class EvmClient(AsyncResource):
         """
         self.client = urls if isinstance(urls, Client) else Client(urls, genesis)
         self._has_genesis = genesis is not None or isinstance(urls, Client)
-        self._nonce_lock = anyio.Lock()
+        self._sender_locks: WeakValueDictionary[bytes, anyio.Lock] = WeakValueDictionary()
         self._newest_outcome_height = 0
         self._executors: dict[str, Endpoint] = {}
 
@@ -321,13 +173,16 @@ class EvmClient(AsyncResource):
 
     async def simulate(self, calls: Sequence[Call], *, conditions: Conditions = ()) -> Outcome:
         """Run the calls as one bundle on the latest state without sending them."""
+        return (await self._simulate(calls, conditions)).to_outcome()
+
+    async def _simulate(self, calls: Sequence[Call], conditions: Conditions = ()) -> BundleReport:
         if not calls:
             raise LocalError("a bundle needs at least one call")
         bundle = {"txs": [self._make_call_object(call) for call in calls], "conditions": conditions}
-        report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), _BundleReport)
+        report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), BundleReport)
         if len(report.legs) != len(calls):
             raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
-        return Outcome(report.status == "committed", report.reason or "", tuple(map(_LegReport.to_result, report.legs)))
+        return report
 
     async def sign_transaction(self, call: Call) -> SignedItem:
         """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`."""
@@ -347,8 +202,7 @@ class EvmClient(AsyncResource):
         """Bind the calls to each other and sign them (A30).
 
         Args:
-            calls: The legs in order. Unless each has a gas limit, the bundle is simulated first. On external
-                rollups, each leg is estimated alone instead.
+            calls: The legs in order. Unless each has a gas limit, the bundle is simulated first.
             valid_until: The last block timestamp, in seconds. The default is two minutes from now.
             conditions: The bundle aborts, and pays, if one of them is false at its position.
 
@@ -356,26 +210,72 @@ class EvmClient(AsyncResource):
             RevertedError: The simulation aborted.
         """
         limits = [call.gas for call in calls if call.gas is not None]
-        if calls and self.get_rollup(calls[0].rollup).executors:
-            limits = [await self._get_gas(call, MARKER_GAS) for call in calls]
-            if valid_until is None:  # An idle external rollup has no recent block.
-                valid_until = int(time.time()) + DEFAULT_VALID_SECONDS
-        elif not calls or len(limits) < len(calls):
-            legs = (await self.simulate(calls, conditions=conditions)).require_commit().legs
-            limits = [leg.gas_estimate if call.gas is None else call.gas for call, leg in zip(calls, legs, strict=True)]
+        if not calls or len(limits) < len(calls):
+            limits = _choose_limits(calls, await self._simulate(calls, conditions))
         if valid_until is None:
-            block = await self.request(calls[0].rollup, "eth_getBlockByNumber", "latest", False)
-            timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
-            valid_until = max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS  # Block 0 can be much older.
+            valid_until = await self._choose_deadline(calls)
         transactions = await self._complete(calls, limits)
         keys = [_require_key(call) for call in calls]
         return bind_and_sign(self.client.genesis.chain_id, transactions, keys, valid_until, conditions)
+
+    async def _choose_deadline(self, calls: Sequence[Call]) -> int:
+        """A test control can set the clock of embedded rollups ahead, and their block 0 can be much older."""
+        timestamp = 0
+        for call in [each for each in calls if not self.get_rollup(each.rollup).executors][:1]:
+            block = await self.request(call.rollup, "eth_getBlockByNumber", "latest", False)
+            timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
+        return max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS
+
+    async def sign_wrapper(
+        self,
+        parts: Sequence[Call | BundleBuilder],
+        payer: Account,
+        signers: Sequence[Account] = (),
+        *,
+        valid_until: int | None = None,
+    ) -> SignedItem:
+        """Sign a bundle in a wrapper for which `payer` pays, so that it needs no gateway (A36).
+
+        The calls are simulated to find their messages. If each has a gas limit, they are signed even if that aborts.
+
+        Args:
+            parts: Calls on any Ethereum rollups, and builders whose legs on other rollups join at that place.
+            payer: A sequencer account. The wrapper takes its next sequence number.
+            signers: The signers of the builders' legs, apart from the payer.
+            valid_until: As for `sign_bundle`.
+        """
+        draft = await self._draft_wrapper(parts, payer, valid_until)
+        return _sign_draft(draft, await self.client.get_account(payer.address), [payer, *signers])
+
+    async def _draft_wrapper(
+        self, parts: Sequence[Call | BundleBuilder], payer: Account, valid_until: int | None
+    ) -> WrapperDraft:
+        calls = [part for part in parts if isinstance(part, Call)]
+        report = await self._simulate(calls)
+        transactions = iter(await self._complete(calls, _choose_limits(calls, report)))
+        completed = [next(transactions) if isinstance(part, Call) else part for part in parts]
+        keys, messages = list(map(_require_key, calls)), list(map(list_messages, report.legs))
+        valid_until = await self._choose_deadline(calls) if valid_until is None else valid_until
+        return draft_wrapper(self.client.genesis, payer.address, completed, keys, valid_until, messages)
+
+    @asynccontextmanager
+    async def _lock_senders(self, calls: Sequence[Call]) -> AsyncIterator[None]:
+        """Keep concurrent sends of the same sender from choosing the same nonce."""
+        async with AsyncExitStack() as stack:
+            for sender in sorted({call.sender for call in calls}):
+                await stack.enter_async_context(self._sender_locks.setdefault(sender, anyio.Lock()))
+            yield
+
+    def _needs_wrapper(self, rollups: Iterable[str | int | None]) -> bool:
+        return any(self.get_rollup(rollup or 0).executors for rollup in rollups)
 
     async def submit(self, item: SignedItem) -> None:
         """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
         chain_id, raws = item.transactions[0].chain_id or 0, [transaction.raw for transaction in item.transactions]
         try:
-            if item.valid_until:
+            if item.wrapper is not None:
+                await self.client.send(item.wrapper)
+            elif item.valid_until:
                 bundle = {"txs": raws, "validUntil": hex(item.valid_until), "conditions": item.conditions}
                 await self.request(chain_id, "seq_sendRawBundle", bundle)
             else:
@@ -391,47 +291,63 @@ class EvmClient(AsyncResource):
             DroppedError: The item was replaced, expired or evicted.
             NotFinalError: The item is not final after `seconds`.
         """
-        if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            return await self._wait_for_wrapper(item, seconds)
+        if item.wrapper is not None:
+            return await self._describe_wrapper(item, await self.client.wait_for_final(item.id, seconds))
+        if self._needs_wrapper(each.chain_id for each in item.transactions):
+            return await self._wait_for_gateway(item, seconds)
         return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
 
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
-        _check_covers(receipt, item.hashes)
+        check_covers(receipt, item.hashes)
         self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
-        legs = () if report is None else tuple(map(_LegReport.to_result, from_json(report, _BundleReport).legs))
+        legs = () if report is None else tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
 
-    async def _wait_for_wrapper(self, item: SignedItem, seconds: float) -> Outcome:
+    async def _describe_wrapper(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
+        """Add the legs to a proven outcome. After a commit, wait a while for the blocks that executors seal later."""
+        legs, is_committed = list[LegReport](), receipt.status is Status.COMMIT
+        with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS):
+            while True:
+                found = await self.client.call("seq_getRawBundle", [receipt.bundle_id])
+                report = None if found is None else from_json(found, BundleReport)
+                legs = report.legs if report else []
+                if report and report.wrapper and (not is_committed or all(leg.block_number for leg in legs)):
+                    break
+                await anyio.sleep(GATEWAY_POLL_SECONDS)
+        results = tuple(map(LegReport.to_result, legs))
+        return Outcome(is_committed, receipt.reason, results, item, receipt.height, wrapper_id=receipt.bundle_id)
+
+    async def _wait_for_gateway(self, item: SignedItem, seconds: float) -> Outcome:
+        """Verify the outcome of the wrapper in which a gateway sent the item.
+
+        For a plain transaction, that proves only its publication. Its success is the executor's report.
+        """
         report = None
         with anyio.move_on_after(seconds):
-            while (report := await self._find_report(item)) is None or report.status == "pending":  # noqa: ASYNC110
+            while True:
+                report = await self._find_report(item)
+                if report is not None and report.status in DROPPED_STATUSES:
+                    raise DroppedError(item.id, report.status, report.reason)
+                if report is not None and report.status != "pending" and report.wrapper is not None:
+                    break
                 await anyio.sleep(GATEWAY_POLL_SECONDS)
-            return await self._verify_wrapper(item, report, seconds)
+            receipt = await self.client.wait_for_final(open_wrapper(report.wrapper, item).id, seconds)
+            is_committed = receipt.status is Status.COMMIT
+            if is_committed and not all(leg.block_number for leg in report.legs) and item.valid_until:
+                return await self._describe_wrapper(item, receipt)
+            is_committed &= bool(item.valid_until) or report.status == "committed"
+            legs = tuple(map(LegReport.to_result, report.legs))
+            return Outcome(is_committed, receipt.reason, legs, item, receipt.height, wrapper_id=receipt.bundle_id)
         state = "no available executor knows it, so its gateway may have failed; submit it again"
         if report is not None:
-            state = f"an executor reports its wrapper {to_hex(report.envelope_id)} as {report.status}"
+            state = f"its gateway reports it as {report.status}"
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
 
-    async def _verify_wrapper(self, item: SignedItem, report: _BundleReport, seconds: float) -> Outcome:
-        """Verify the outcome of the wrapper in which a gateway sent the item (A36)."""
-        if report.status in DROPPED_STATUSES:
-            raise DroppedError(item.id, report.status, report.reason)
-        receipt = await self.client.wait_for_final(report.envelope_id, seconds)
-        rollups = tuple(self.get_rollup(each.chain_id or 0).id for each in item.transactions)
-        wrapper_legs = make_wrapper_legs(
-            EvmBundle(item.transactions, rollups, EvmTerms(item.valid_until)), report.payer
-        )
-        _check_covers(receipt, [leg.digest for leg in wrapper_legs])
-        legs = tuple(map(_LegReport.to_result, report.legs))
-        # The wrapper of a plain transaction commits even if the transaction reverts.
-        is_committed = receipt.status is Status.COMMIT and not any(leg.error for leg in legs)
-        return Outcome(is_committed, receipt.reason, legs, item, receipt.height)
-
-    async def _find_report(self, item: SignedItem) -> _BundleReport | None:
+    async def _find_report(self, item: SignedItem) -> BundleReport | None:
         """Ask the executors about an item. A failed wrapper counts only if none knows a pending or committed one."""
         path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
-        reports: list[_BundleReport] = []
+        reports: list[BundleReport] = []
         failures: list[ClientError] = []
         for endpoint in self._list_endpoints(path):
             try:
@@ -447,7 +363,7 @@ class EvmClient(AsyncResource):
                     raise
             else:
                 if found is not None:
-                    reports.append(report := from_json(found, _BundleReport))
+                    reports.append(report := from_json(found, BundleReport))
                     if report.status in ("pending", "committed"):
                         return report
         if len(failures) == len(self.client.endpoints):
@@ -461,33 +377,63 @@ class EvmClient(AsyncResource):
         check_payer_option(encrypt, payer)
         if payer is not None:
             return await self._send_encrypted([call], payer, seconds, is_bundle=False)
-        async with self._nonce_lock:
+        async with self._lock_senders([call]):
             await self.submit(item := await self.sign_transaction(call))
         return (await self.wait(item, seconds)).require_commit()
 
     async def send_bundle(
         self,
-        calls: Sequence[Call],
+        parts: Sequence[Call | BundleBuilder],
         *,
         valid_until: int | None = None,
         conditions: Conditions = (),
         encrypt: bool = False,
         payer: Account | None = None,
+        signers: Sequence[Account] = (),
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> Outcome:
         """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts.
+
+        A bundle that touches an external rollup goes to a gateway, which refuses it if its simulation aborts. With a
+        `payer`, it is signed by `sign_wrapper` instead, and only then can it have builders among its parts.
 
         With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
         pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A
         call without a nonce reveals its sender and rollup to the node. By default the calls are valid for as long as
         the encrypted bundle, which is 1,000 blocks. This may also raise `RejectedError` and `DecryptionError`.
         """
+        calls = [part for part in parts if isinstance(part, Call)]
+        has_builders, is_external = len(calls) < len(parts), self._needs_wrapper(call.rollup for call in calls)
+        if has_builders and (payer is None or encrypt):
+            raise LocalError("payer: a bundle with legs on other rollups needs one, and cannot be encrypted")
+        if (has_builders or is_external) and conditions:
+            raise LocalError("conditions: only bundles on embedded EVM rollups have them; check them in a contract")
+        if (has_builders or is_external) and payer is not None and not encrypt:
+            return await self._send_wrapper(parts, [payer, *signers], valid_until, seconds)
         check_payer_option(encrypt, payer)
         if payer is not None:
             return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
-        async with self._nonce_lock:
+        async with self._lock_senders(calls):
             await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
+            if is_external:  # An abort uses no nonce, so the sender's next one is unknown until the outcome.
+                return (await self.wait(item, seconds)).require_commit()
         return (await self.wait(item, seconds)).require_commit()
+
+    async def _send_wrapper(
+        self, parts: Sequence[Call | BundleBuilder], signers: Sequence[Account], valid_until: int | None, seconds: float
+    ) -> Outcome:
+        """The first signer pays."""
+        sent: list[SignedItem] = []
+
+        async def sign(account: AccountResponse) -> SignedBundle:
+            sent.append(item := _sign_draft(draft, account, signers))
+            assert item.wrapper is not None
+            return item.wrapper
+
+        async with self._lock_senders([part for part in parts if isinstance(part, Call)]):
+            draft = await self._draft_wrapper(parts, signers[0], valid_until)
+            receipt = await self.client.transact_with(sign, draft.payer, seconds=seconds)
+            return (await self._describe_wrapper(sent[0], receipt)).require_commit()
 
     async def _send_encrypted(
         self,
@@ -523,7 +469,7 @@ class EvmClient(AsyncResource):
             return encrypted
 
         # No node counts encrypted transactions in a pending nonce, so the next send must wait for this one.
-        async with self._nonce_lock:
+        async with self._lock_senders(calls):
             senders = await self._prove_senders(calls, seconds)
             priced = await self._price_encrypted(calls)
             transactions = await self._complete(priced, limits, {key: each.nonce for key, each in senders.items()})
@@ -643,12 +589,12 @@ class EvmClient(AsyncResource):
 
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""
-        if self.get_rollup(item.transactions[0].chain_id or 0).executors:
-            raise LocalError("an external rollup proves wrappers; fetch the receipt of seq_getRawBundle's envelopeId")
+        if item.wrapper is not None or self._needs_wrapper(each.chain_id for each in item.transactions):
+            raise LocalError("this item is proven through its wrapper; fetch the receipt of its outcome's wrapper_id")
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:
             raise NotFinalError(item.id, "has no proof yet; wait for its outcome first")
-        _check_covers(await self.client.verify(verify_receipt, proof), item.hashes)
+        check_covers(await self.client.verify(verify_receipt, proof), item.hashes)
         return proof
 
     def _make_call_object(self, call: Call) -> Mapping[str, object]:
@@ -700,49 +646,19 @@ class SyncEvmClient(BlockingProxy[EvmClient]):
         super().__init__(EvmClient(urls, genesis))
 
 
-def bind_and_sign(
-    network_id: Digest,
-    transactions: Sequence[Transaction],
-    keys: Sequence[bytes],
-    valid_until: int,
-    conditions: Conditions = (),
-) -> SignedItem:
-    """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`."""
-    if not 0 < valid_until < 2**64:
-        raise LocalError(f"valid_until: expected a positive timestamp in seconds, got {valid_until}")
-    extra = hash_conditions(expand_evm_conditions(conditions))
-    binding = compute_binding(network_id, valid_until, extra, transactions)
-    legs = zip(transactions, keys, strict=True)
-    signed = tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs)
-    return SignedItem(signed, valid_until, conditions)
-
-
-def add_plaintext_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
-    """Return an unsigned transaction that is valid only in the encrypted bundle of `header`, for `MARKER_GAS` (H5)."""
-    entry = (PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),))
-    return structs.replace(transaction, access_list=(*transaction.access_list, entry))
-
-
-def verify_proof(proof: bytes, light: LightClient, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
-    """Verify offline that a receipt file proves the outcome of exactly these transactions, in this order.
-
-    `light` must know the committee that signed, as `Client.light` does after `fetch_proof` or `sync_epochs`.
-
-    Raises:
-        VerificationError: The proof is invalid or covers other transactions.
-    """
-    receipt = verify_trusted(verify_receipt, proof, light, get_time_ms())
-    _check_covers(receipt, transaction_hashes)
-    return receipt
-
-
-def _check_covers(receipt: VerifiedReceipt, hashes: Sequence[bytes]) -> None:
-    if receipt.leg_digests != tuple(hashes):
-        covered = ", ".join(map(to_hex, receipt.leg_digests))
-        raise VerificationError(f"receipt: covers other transactions: {covered}", check="receipt.legs")
-
-
 def _require_key(call: Call) -> bytes:
     if call.key is None:
         raise LocalError(f"the call on {call.rollup} has no key; pass Call(..., key=PRIVATE_KEY) to sign it")
     return call.key
+
+
+def _choose_limits(calls: Sequence[Call], simulation: BundleReport) -> list[int]:
+    """Return each call's gas limit. Raise `RevertedError` if one lacks it and the simulation has aborted."""
+    if any(call.gas is None for call in calls):
+        simulation.to_outcome().require_commit()
+    pairs = zip(calls, simulation.legs, strict=True)
+    return [(leg.gas_estimate or 0) if call.gas is None else call.gas for call, leg in pairs]
+
+
+def _sign_draft(draft: WrapperDraft, payer: AccountResponse, signers: Sequence[Account]) -> SignedItem:
+    return replace(draft.item, wrapper=sign_bundle(draft.build(payer.pending_sequences[0], payer.height), signers))

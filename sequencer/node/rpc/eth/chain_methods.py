@@ -1,0 +1,96 @@
+"""The table of the methods that read or run a chain whose state is in this program."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeAlias
+
+from msgspec import Struct
+
+from sequencer.api import ethereum as api
+from sequencer.api import ethereum_traces as traces
+from sequencer.api import otterscan as ots
+from sequencer.api.methods import NoParams
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth import calls, fees, queries, receipts
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.simulation import access_lists, blocks
+from sequencer.node.rpc.eth.simulation.completion import fill_transaction
+from sequencer.node.rpc.eth.tracing import address_search, debug_traces, otterscan, parity_traces
+
+ChainMethod: TypeAlias = tuple[str, type[Struct], Callable[[Chain, Any], Awaitable[object]]]
+"""A name, a parameter struct and a function."""
+
+
+def list_chain_methods(node: RpcBackend, slots: ExecutionSlots) -> list[ChainMethod]:
+    """Return the methods that embedded and external EVM rollups have in common."""
+    return [
+        ("eth_syncing", NoParams, queries.get_sync_state),
+        ("eth_blockNumber", NoParams, queries.get_block_number),
+        ("eth_gasPrice", NoParams, fees.get_gas_price),
+        ("eth_baseFee", NoParams, fees.get_base_fee),
+        ("eth_maxPriorityFeePerGas", NoParams, fees.get_priority_fee),
+        ("eth_feeHistory", api.FeeHistoryParams, fees.get_fee_history),
+        ("eth_getBalance", api.AccountParams, queries.get_balance),
+        ("eth_getTransactionCount", api.AccountParams, queries.get_nonce),
+        ("eth_getCode", api.AccountParams, queries.get_code),
+        ("eth_getStorageAt", api.StorageParams, queries.get_storage),
+        ("eth_getStorageValues", api.StorageValuesParams, queries.get_storage_values),
+        ("eth_getBlockByNumber", api.BlockParams, queries.get_block),
+        ("eth_getBlockByHash", api.BlockParams, queries.get_block),
+        ("eth_getBlockReceipts", api.BlockParams, queries.get_block_receipts),
+        ("eth_getBlockTransactionCountByNumber", api.BlockParams, queries.count_transactions),
+        ("eth_getBlockTransactionCountByHash", api.BlockParams, queries.count_transactions),
+        ("eth_getUncleCountByBlockNumber", api.BlockParams, queries.count_uncles),
+        ("eth_getUncleCountByBlockHash", api.BlockParams, queries.count_uncles),
+        ("eth_getTransactionByBlockNumberAndIndex", api.IndexParams, queries.get_transaction_at),
+        ("eth_getTransactionByBlockHashAndIndex", api.IndexParams, queries.get_transaction_at),
+        ("eth_getTransactionByHash", api.HashParams, queries.get_transaction),
+        ("eth_getRawTransactionByHash", api.HashParams, queries.get_raw_transaction),
+        ("eth_getTransactionReceipt", api.HashParams, partial(receipts.get_receipt, node)),
+        ("eth_call", api.CallParams, partial(calls.call, slots)),
+        ("eth_fillTransaction", api.TransactionParams, partial(fill_transaction, slots)),
+        ("eth_estimateGas", api.CallParams, partial(calls.estimate_gas, slots)),
+        ("eth_createAccessList", api.CallParams, partial(access_lists.create_access_list, slots)),
+        ("eth_simulateV1", api.SimulateParams, partial(blocks.simulate_blocks, slots)),
+        ("debug_getRawHeader", api.BlockParams, queries.get_raw_header),
+        ("debug_getRawBlock", api.BlockParams, queries.get_raw_block),
+        ("debug_getRawReceipts", api.BlockParams, queries.get_raw_receipts),
+        ("debug_getRawTransaction", api.HashParams, queries.get_raw_transaction),
+        ("debug_traceTransaction", traces.DebugTransactionParams, partial(debug_traces.trace_transaction, slots)),
+        ("debug_traceBlockByNumber", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
+        ("debug_traceBlockByHash", traces.DebugBlockParams, partial(debug_traces.trace_block, slots)),
+        ("debug_traceCall", traces.DebugCallParams, partial(debug_traces.trace_call, slots)),
+        ("trace_transaction", api.HashParams, partial(parity_traces.list_transaction_calls, slots)),
+        ("trace_get", traces.TraceGetParams, partial(parity_traces.get_call, slots)),
+        ("trace_block", traces.TraceBlockParams, partial(parity_traces.list_block_calls, slots)),
+        ("trace_filter", traces.TraceFilterParams, partial(parity_traces.filter_calls, slots)),
+        (
+            "trace_replayTransaction",
+            traces.ReplayTransactionParams,
+            partial(parity_traces.replay_transaction, slots),
+        ),
+        ("trace_replayBlockTransactions", traces.ReplayBlockParams, partial(parity_traces.replay_block, slots)),
+        ("trace_call", traces.TraceCallParams, partial(parity_traces.trace_call, slots)),
+        ("trace_callMany", traces.TraceCallsParams, partial(parity_traces.trace_calls, slots)),
+        ("trace_rawTransaction", traces.TraceRawParams, partial(parity_traces.trace_raw_transaction, slots)),
+        ("erigon_getHeaderByNumber", api.BlockParams, otterscan.get_header),
+        ("ots_hasCode", api.AccountParams, otterscan.has_code),
+        ("ots_getBlockDetails", api.BlockParams, otterscan.get_block_details),
+        ("ots_getBlockDetailsByHash", api.BlockParams, otterscan.get_block_details),
+        ("ots_getBlockTransactions", ots.BlockPageParams, otterscan.get_block_transactions),
+        ("ots_traceTransaction", api.HashParams, partial(otterscan.trace_transaction, slots)),
+        ("ots_getInternalOperations", api.HashParams, partial(otterscan.list_operations, slots)),
+        ("ots_getTransactionError", api.HashParams, partial(otterscan.get_error, slots)),
+        ("ots_searchTransactionsBefore", ots.SearchParams, partial(address_search.search_before, slots)),
+        ("ots_searchTransactionsAfter", ots.SearchParams, partial(address_search.search_after, slots)),
+        ("ots_getTransactionBySenderAndNonce", ots.NonceParams, address_search.find_by_nonce),
+        ("ots_getContractCreator", ots.ContractParams, partial(address_search.find_creator, slots)),
+        ("ots_getApiLevel", NoParams, _get_api_level),
+    ]
+
+
+async def _get_api_level(chain: Chain, params: NoParams) -> int:
+    return otterscan.API_LEVEL

@@ -1,0 +1,164 @@
+"""Accept bundles whose simulation commits, and follow their wrappers (A39)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import cycle
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
+from sequencer.node.rpc.eth.gateway.simulation import Simulation, SourceFinder, parse_leg, simulate
+from sequencer.protocol.errors import DecodeError, SequencerError
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.bundle import MAX_CHANNEL, Leg
+from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.wrapper import MAX_VALID_UNTIL, check_wrapper, make_legs
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import Digest
+
+MAX_BUNDLES = 512
+"""The bundles in flight. Each has at most 64 KiB."""
+MAX_RESUBMISSIONS = 3
+NONCE_WAIT_SECONDS, NONCE_POLL_SECONDS = 4.0, 0.2
+"""A bundle that overtook its sender's earlier transaction waits this long for that one's block."""
+RESERVATION_SECONDS = 2.0
+"""A committed bundle keeps its nonces reserved this long, because an execution client seals its block later."""
+MAX_RETRY_SECONDS = 10.0
+
+
+@dataclass(slots=True)
+class Submission:
+    """An accepted bundle and its latest wrapper."""
+
+    transactions: tuple[Transaction, ...]
+    valid_until: int
+    wrapper_id: Digest = b""
+    """Empty while a wrapper is being prepared."""
+    resubmissions: int = 0
+    committed_at: float | None = None
+
+    @property
+    def nonces(self) -> list[tuple[int | None, bytes, int]]:
+        return [(each.chain_id, each.sender, each.nonce) for each in self.transactions]
+
+
+class BundleTable:
+    """The bundles of one gateway. An abort costs their senders nothing, so each is simulated first."""
+
+    def __init__(self, node: RpcBackend, payer: Payer, find_source: SourceFinder) -> None:
+        self.submissions: dict[Digest, Submission] = {}
+        """By bundle hash."""
+        self.reserved: set[tuple[int | None, bytes, int]] = set()
+        """The chain id, the sender and the nonce of each of their legs."""
+        self._node, self._payer, self._find_source = node, payer, find_source
+        self._channels = cycle(range(PLAIN_CHANNEL + 1, MAX_CHANNEL + 1))
+
+    async def submit(self, bundle: api.RawBundle) -> Digest:
+        """Wrap a bundle unless it is in flight, and return its hash. Raise like a `ChainSource`, or `DecodeError`."""
+        submission = self._read(bundle)
+        bundle_hash = compute_evm_bundle_id([each.hash for each in submission.transactions])
+        if bundle_hash in self.submissions:
+            return bundle_hash
+        simulation = await self._simulate(submission)
+        if bundle_hash in self.submissions:
+            return bundle_hash
+        if (failure := simulation.failure) is not None:
+            message = f"{failure.actual} (at txs{failure.path.removeprefix('legs')}); the bundle was not sent"
+            raise RpcError(ErrorCode.SERVER_ERROR, message, {"reason": simulation.reason})
+        if not self.reserved.isdisjoint(submission.nonces):
+            raise make_error("replacement transaction underpriced: another bundle with this nonce is in flight")
+        if len(self.submissions) >= MAX_BUNDLES:
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, "txpool is full: retry later", {"limit": "gateway"})
+        self.submissions[bundle_hash] = submission
+        self.reserved.update(submission.nonces)
+        await self._send(bundle_hash, simulation)
+        return bundle_hash
+
+    def _read(self, bundle: api.RawBundle) -> Submission:
+        """Apply the stateless checks, so that only valid bundles are simulated."""
+        if not bundle.valid_until or bundle.valid_until > MAX_VALID_UNTIL:
+            raise DecodeError("$.bundle.validUntil", f"must be a timestamp in seconds, from 1 to {MAX_VALID_UNTIL}")
+        transactions = tuple(parse_leg(raw, f"$.bundle.txs[{index}]") for index, raw in enumerate(bundle.txs))
+        if (size := sum(len(each.raw) for each in transactions)) > MAX_ITEM_BYTES:
+            raise make_error(f"oversized data: the bundle has {size} bytes, limit {MAX_ITEM_BYTES}")
+        for index, transaction in enumerate(transactions):
+            self._find_source(transaction.chain_id, f"$.bundle.txs[{index}].chainId")
+        legs = self._make_legs(Submission(transactions, bundle.valid_until), Simulation())
+        wrapper = check_wrapper(self._payer.build(legs, MAX_CHANNEL), self._node.genesis.item_rules)
+        if isinstance(wrapper, Rejection):
+            raise RpcError(
+                ErrorCode.SERVER_ERROR, wrapper.detail, {"reason": wrapper.reason.value, "path": wrapper.path}
+            )
+        return Submission(tuple(leg.transaction for leg in wrapper.legs), bundle.valid_until)
+
+    def _make_legs(self, submission: Submission, simulation: Simulation) -> tuple[Leg, ...]:
+        rules, payer = self._node.genesis.item_rules, self._payer.address
+        return make_legs(submission.transactions, simulation.messages, payer, submission.valid_until, rules)
+
+    async def _simulate(self, submission: Submission) -> Simulation:
+        deadline = trio.current_time() + NONCE_WAIT_SECONDS
+        while True:
+            state = self._node.get_executed_state()
+            if submission.valid_until < (now := state.time_ms // 1_000):
+                raise make_error(f"bundle expired: validUntil {submission.valid_until}, block timestamp {now}")
+            for rollup in (self._find_source(each.chain_id, "$").rollup for each in submission.transactions):
+                if state.is_suspended(rollup.id):
+                    raise UnavailableError(f"{rollup.name} is suspended; retry later")
+            simulation = await simulate(submission.transactions, self._find_source)
+            is_early = simulation.failure is not None and simulation.failure.actual.startswith("nonce too high")
+            if not is_early or trio.current_time() > deadline:
+                return simulation
+            await trio.sleep(NONCE_POLL_SECONDS)
+
+    async def _send(self, bundle_hash: Digest, simulation: Simulation) -> None:
+        submission = self.submissions[bundle_hash]
+        try:
+            legs = self._make_legs(submission, simulation)
+            for transaction, leg in zip(submission.transactions, legs, strict=True):
+                self._payer.charge_bundle(transaction.sender, leg.gas)
+            with trio.CancelScope(shield=True):  # Every wrapper that is paid for must count against its senders.
+                submission.wrapper_id = await self._payer.send(legs, next(self._channels))
+        finally:
+            if not submission.wrapper_id:
+                self._remove(bundle_hash)
+
+    def _remove(self, bundle_hash: Digest) -> None:
+        if (submission := self.submissions.pop(bundle_hash, None)) is not None:
+            self.reserved.difference_update(submission.nonces)
+
+    def settle(self, nursery: trio.Nursery) -> None:
+        """Forget the committed bundles, and start a task for each one whose wrapper has failed."""
+        now = trio.current_time()
+        for bundle_hash, submission in list(self.submissions.items()):
+            if submission.committed_at is not None:
+                if now - submission.committed_at > RESERVATION_SECONDS:
+                    self._remove(bundle_hash)
+            elif wrapper_id := submission.wrapper_id:
+                if (status := self._payer.get_status(wrapper_id)) is Status.COMMIT:
+                    submission.committed_at = now
+                elif status is not Status.PENDING:
+                    submission.wrapper_id = b""
+                    nursery.start_soon(self._retry, bundle_hash, wrapper_id, status)
+
+    async def _retry(self, bundle_hash: Digest, wrapper_id: Digest, status: Status) -> None:
+        """Send another wrapper if the last was dropped or declared outdated messages, and otherwise give up."""
+        submission = self.submissions[bundle_hash]
+        submission.resubmissions += 1
+        for sender in {each.sender for each in submission.transactions}:
+            self._payer.count_abort(sender)
+        with suppress(SequencerError), trio.move_on_after(MAX_RETRY_SECONDS):
+            record = await self._node.get_transaction(wrapper_id)
+            is_outdated = bool(record and record.result and ":MESSAGE_MISMATCH@" in record.result.reason)
+            if (is_outdated or status is Status.INADMISSIBLE) and submission.resubmissions <= MAX_RESUBMISSIONS:
+                simulation = await self._simulate(submission)
+                if simulation.failure is None:
+                    await self._send(bundle_hash, simulation)
+        if not submission.wrapper_id:
+            self._remove(bundle_hash)

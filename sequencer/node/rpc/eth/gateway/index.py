@@ -1,0 +1,66 @@
+"""Find the decided wrapper of a bundle or transaction in the log, whichever gateway sent it (A39).
+
+A gateway knows its own submissions only in memory. This index lets every executor of a rollup report an outcome after
+that gateway has failed or restarted.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, defaultdict
+
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.item import SignedBundle, peek_bundle_header
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.results.executed import Decision, ExecutedBlock
+
+MAX_HASHES = 32_768
+RESTORED_HEIGHTS = 1_024
+"""The number of stored blocks that are indexed again at startup."""
+
+
+class WrapperIndex:
+    """Follows the stored blocks. A committed wrapper takes precedence, and otherwise the latest one."""
+
+    def __init__(self, node: RpcBackend, rollup: RollupId) -> None:
+        self.height: Height = max(0, node.stored_height - RESTORED_HEIGHTS)
+        """The last block that has been indexed."""
+        self.wrappers: OrderedDict[Digest, tuple[Digest, Status]] = OrderedDict()
+        """The id and the outcome of a wrapper, by the hash of its bundle and of each of its transactions."""
+        self._node, self._rollup = node, rollup
+
+    async def catch_up(self) -> None:
+        """Index the blocks that have been stored since the last call."""
+        node = self._node
+        while self.height < node.stored_height:
+            if blocks := await node.get_blocks(self.height + 1, node.stored_height + 1):
+                for each in blocks:
+                    await self._add_block(each.block)
+            else:  # The node has pruned the block, or skipped it with state sync.
+                self.height = max(self.height + 1, (await node.get_status()).oldest_height - 1)
+
+    async def _add_block(self, block: ExecutedBlock) -> None:
+        by_height: defaultdict[Height, list[Decision]] = defaultdict(list)
+        for decision in block.decisions:
+            if any(verdict.rollup == self._rollup for verdict in decision.verdicts):
+                by_height[decision.ordered_height].append(decision)
+        for height, decisions in sorted(by_height.items()):
+            if items := await self._node.get_items(height):
+                for decision in decisions:
+                    self._add(items[decision.ordered_index], decision)
+        self.height = block.header.height
+
+    def _add(self, item: bytes, decision: Decision) -> None:
+        if peek_bundle_header(item) is None:
+            return
+        wrapper = read_wrapper(decode(item, SignedBundle, "item").bundle, ())
+        hashes = [leg.transaction.hash for leg in wrapper.legs]
+        for digest in hashes if wrapper.is_plain else (*hashes, compute_evm_bundle_id(hashes)):
+            if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:
+                self.wrappers[digest] = decision.item_id, decision.status
+                self.wrappers.move_to_end(digest)
+        while len(self.wrappers) > MAX_HASHES:
+            self.wrappers.popitem(last=False)

@@ -1,0 +1,87 @@
+"""Describe a wrapper for `seq_getRawBundle`, with the receipts that the sources of its rollups have (A39)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import RpcError, describe_code
+from sequencer.api.results import BundleStatus
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
+from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.wrapper import EthereumLeg, read_wrapper
+from sequencer.protocol.parameters import MAX_LEGS
+from sequencer.protocol.primitives import Digest
+
+RECEIPT_SECONDS, RECEIPT_POLL_SECONDS = 2.0, 0.1
+"""The client may next read the new state, so a report waits for the blocks of a committed wrapper."""
+
+
+def describe_wrapper(digest: Digest, trace: BundleTrace) -> api.BundleReport:
+    """Return what the log says about a wrapper. If `digest` is one of its plain transactions, report only on that."""
+    assert trace.bundle is not None
+    wrapper, bundle_hash = read_wrapper(trace.bundle, ()), trace.bundle_id
+    legs, hashes = wrapper.legs, [leg.transaction.hash for leg in wrapper.legs]
+    if wrapper.is_plain and digest in hashes:
+        legs, bundle_hash = (legs[hashes.index(digest)],), digest
+    elif not wrapper.is_plain and len(legs) == len(trace.bundle.legs):
+        bundle_hash = compute_evm_bundle_id(hashes)
+    report: api.BundleReport = {
+        "bundleHash": bundle_hash,
+        "status": trace.status,
+        "reason": trace.result.reason if trace.result else "",
+        "height": hex(trace.height) if trace.height else None,
+        "legs": [_describe_leg(leg, trace) for leg in legs],
+        "wrapperId": trace.bundle_id,
+    }
+    if trace.decided_height is not None:
+        report["wrapper"] = encode(trace.bundle)
+    return report
+
+
+def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:
+    """An aborted wrapper leaves no receipts, and only a node that ran the failed leg has its details."""
+    chain_id, path = hex(leg.transaction.chain_id or 0), f"legs[{leg.position}]"
+    report = api.LegReport(chainId=chain_id, hash=leg.transaction.hash, blockNumber=None, status=None, gasUsed=None)
+    if trace.status is BundleStatus.ABORTED and trace.result is not None:
+        failed = trace.result.reason.partition("@")[2].partition(".")[0]
+        report["status"] = "failed" if failed == path else "skipped"
+        for failure in trace.failures:
+            if failed == path == failure.path:
+                report["error"] = failure.actual
+    return report
+
+
+async def complete_report(report: api.BundleReport, find_source: SourceFinder) -> api.BundleReport:
+    """Add the results of committed legs, and explain a failure whose details no node has."""
+    legs = report["legs"]
+    for leg in legs:
+        if leg["status"] == "failed":
+            leg.setdefault("error", describe_code(report["reason"].partition("@")[0].rpartition(":")[2]))
+    if report["status"] is not BundleStatus.COMMITTED or len(legs) > MAX_LEGS:
+        return report
+    with trio.move_on_after(RECEIPT_SECONDS):
+        for leg in legs:
+            with suppress(RpcError, LocalError):
+                await _add_receipt(leg, find_source)
+    if legs and legs[0]["hash"] == report["bundleHash"]:  # The wrapper of a plain transaction commits in any case.
+        if legs[0]["status"] is None:
+            report["status"] = BundleStatus.PENDING
+        elif legs[0]["status"] == "failed":
+            report["status"] = BundleStatus.ABORTED
+    return report
+
+
+async def _add_receipt(leg: api.LegReport, find_source: SourceFinder) -> None:
+    source = find_source(int(leg["chainId"], 16), "$")
+    while (receipt := await source.get_receipt(leg["hash"])) is None:  # noqa: ASYNC110 # Another server has the block.
+        await trio.sleep(RECEIPT_POLL_SECONDS)
+    leg["blockNumber"], leg["gasUsed"] = str(receipt["blockNumber"]), str(receipt["gasUsed"])
+    leg["status"] = "succeeded" if receipt["status"] == "0x1" else "failed"
+    if leg["status"] == "failed":
+        leg["error"] = "execution reverted"

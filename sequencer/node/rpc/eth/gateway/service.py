@@ -1,0 +1,175 @@
+"""The gateway of one executor (A39)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.errors import RpcError
+from sequencer.api.results import BundleStatus
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.node.rpc.eth.gateway.bundles import BundleTable
+from sequencer.node.rpc.eth.gateway.index import WrapperIndex
+from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
+from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
+from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
+from sequencer.node.rpc.eth.sources.interface import ExecutedSource
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum.transaction import (
+    InvalidTransactionError,
+    Transaction,
+    parse_transaction,
+    recover_sender,
+)
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, check_transaction_rules, get_fork, make_plain_leg
+from sequencer.protocol.primitives import Digest
+
+MAX_PLAIN_WRAPPERS = 8
+"""The undecided plain wrappers. Further transactions wait in the pool, such as while the gas budget is spent."""
+CLIENT_SEAL_SECONDS = 1.0
+"""An execution client's nonces are read this long after a commit, and at most this often for one sender."""
+MAX_ACCOUNT_READS = 256
+"""Limit on the senders whose nonces are read after one block."""
+_FAILURES = (RpcError, DecodeError, LocalError)
+"""What a source or a submission raises. The work is then repeated after the next block."""
+
+
+class Gateway:
+    """Accepts transactions for one rollup, whose `Pool` it is, and bundles that have a leg there."""
+
+    source: ExecutedSource
+    """Set by the creator, because a source needs its pool."""
+
+    def __init__(
+        self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, signer: Signer, find_source: SourceFinder
+    ) -> None:
+        self.rollup = rollup
+        self._node = node
+        self._payer = Payer(node, backend, rollup, signer)
+        self.bundles = BundleTable(node, self._payer, find_source)
+        self._pool = TransactionPool()
+        self._index = WrapperIndex(node, rollup.id)
+        self._wrappers: dict[Digest, list[Entry]] = {}
+        self._wakeup = trio.Event()
+        self._problem: str | None = None
+        """Why the latest plain wrapper was refused."""
+
+    async def get_pending_nonce(self, address: bytes) -> int:
+        held = self._pool.list_nonces(address)  # Listed first, so that a block that is sealed meanwhile is not missed.
+        held |= {nonce for *account, nonce in self.bundles.reserved if account == [self.rollup.chain_id, address]}
+        nonce = (await self.source.read_account(address)).nonce
+        while nonce in held:
+            nonce += 1
+        return nonce
+
+    def get_transaction(self, digest: Digest) -> Transaction | None:
+        entry = self._pool.entries.get(digest)
+        return None if entry is None else entry.transaction
+
+    def list_transactions(self) -> list[tuple[Transaction, bool]]:
+        return self._pool.list_transactions()
+
+    def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        return self._pool.list_arrivals(seen)
+
+    async def send_transaction(self, params: api.DataParams) -> bytes:
+        """Accept a signed transaction and return its hash."""
+        raw, rules = params.data, self._node.genesis.item_rules
+        if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
+            raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
+        try:
+            transaction = recover_sender(parse_transaction(raw, get_fork(self.rollup.id, rules)))
+        except InvalidTransactionError as error:
+            raise make_error(str(error)) from None
+        if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
+            raise make_error(rejection.detail)
+        if transaction.gas > MAX_WRAPPER_GAS:
+            raise make_error(f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {transaction.gas})")
+        if self._problem is not None and self._pool.entries:
+            raise make_error(self._problem)
+        base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
+        self._pool.add(transaction, account, base_fee, trio.current_time())
+        self._wakeup.set()
+        return transaction.hash
+
+    def find(self, digest: Digest) -> tuple[Digest | None, BundleStatus | None]:
+        """Return the wrapper of a bundle or transaction, and a status if the wrapper's own is not the last word."""
+        wrapper_id, status = self._index.wrappers.get(digest) or (None, None)
+        if digest in self._pool.dropped:
+            return wrapper_id, self._pool.dropped[digest]
+        if status is Status.COMMIT:
+            return wrapper_id, None
+        if (submission := self.bundles.submissions.get(digest)) is not None:
+            return submission.wrapper_id or None, BundleStatus.PENDING if submission.committed_at is None else None
+        return wrapper_id, BundleStatus.PENDING if digest in self._pool.entries else None
+
+    async def wait_for_index(self) -> None:
+        """Wait until `find` knows the wrappers that have been decided so far."""
+        height = self._node.get_executed_state().height
+        while self._index.height < height:  # noqa: ASYNC110 # The wait is rare and short.
+            await trio.sleep(0.01)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow_index)
+            nursery.start_soon(self._follow_nonces)
+            nursery.start_soon(self._pack)
+            updates = 0
+            while True:
+                updates = await self._node.wait_for_update(updates)
+                self.bundles.settle(nursery)
+                for wrapper_id in list(self._wrappers):
+                    if (status := self._payer.get_status(wrapper_id)) is not Status.PENDING:
+                        self._pool.settle(self._wrappers.pop(wrapper_id), status is Status.COMMIT, trio.current_time())
+                self._wakeup.set()
+
+    async def _follow_index(self) -> None:
+        updates = 0
+        while True:
+            with suppress(*_FAILURES):
+                await self._index.catch_up()
+            updates = await self._node.wait_for_update(updates)
+
+    async def _follow_nonces(self) -> None:
+        updates, seconds = 0, CLIENT_SEAL_SECONDS * self.rollup.has_execution_client
+        while True:
+            updates = await self._node.wait_for_update(updates)
+            with suppress(*_FAILURES):
+                for sender in self._pool.list_stale(trio.current_time(), seconds)[:MAX_ACCOUNT_READS]:
+                    account = await self.source.read_account(sender)
+                    self._pool.update(sender, account.nonce, await self.source.get_base_fee(), trio.current_time())
+                    self._wakeup.set()
+                    await trio.lowlevel.checkpoint()
+
+    async def _pack(self) -> None:
+        """Wrap the waiting transactions at once if no wrapper is in flight, and otherwise once per height."""
+        packed_height = -1
+        while True:
+            await self._wakeup.wait()
+            self._wakeup, height = trio.Event(), self._node.get_executed_state().height
+            if self._pool.entries and not (self._wrappers and height == packed_height):
+                with suppress(*_FAILURES):
+                    while len(self._wrappers) < MAX_PLAIN_WRAPPERS and await self._send_wrapper():
+                        packed_height = height
+
+    async def _send_wrapper(self) -> bool:
+        base_fee = await self.source.get_base_fee()
+        if not (entries := self._pool.take(base_fee, lambda each: not self._payer.spend_gas(each.sender, each.gas))):
+            return False
+        leg = make_plain_leg(self.rollup.id, [each.transaction for each in entries], self._payer.address)
+        try:
+            self._wrappers[await self._payer.send((leg,), PLAIN_CHANNEL)] = entries
+        except _FAILURES as error:
+            self._pool.settle(entries, False, trio.current_time())
+            self._problem = str(error) if "UNFUNDED" in str(error) else None
+            raise
+        self._problem = None
+        return True

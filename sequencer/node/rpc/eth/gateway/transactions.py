@@ -1,0 +1,192 @@
+"""The plain transactions that a gateway has accepted and not yet seen in a block. This module performs no I/O.
+
+A transaction stays until its sender's nonce has passed it. A wrapper that is dropped, or whose transaction the
+executors skip, therefore loses nothing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import count, islice, takewhile
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.results import BundleStatus
+from sequencer.node.rpc.eth.chain import make_error
+from sequencer.ordering.mempool.evm_index import MAX_RECENT_HASHES
+from sequencer.ordering.mempool.replacement import PRICE_BUMP_PERCENT
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.primitives import Digest
+from sequencer.vm.evm.legs import describe_funds
+
+MAX_TRANSACTIONS, MAX_BYTES = 8_192, 16 << 20
+MAX_PER_SENDER = 1_024
+MAX_PAYLOAD_BYTES = MAX_ITEM_BYTES - 512
+"""The room for transactions in a wrapper. Each also takes `ENTRY_HEADER_BYTES`."""
+ENTRY_HEADER_BYTES = 3
+PARKED_SHARE = 4
+"""A transaction that cannot run yet may never pay, so it is accepted only while less than a quarter is in use."""
+MAX_PARKED_SECONDS = 120.0
+SKIP_SECONDS = 3.0
+"""A transaction that is in no block this long after its wrapper's commit counts as skipped."""
+MAX_ATTEMPTS = 3
+
+
+@dataclass(slots=True)
+class Entry:
+    """A transaction of the pool. Times are in seconds."""
+
+    transaction: Transaction
+    added_at: float
+    is_wrapped: bool = False
+    committed_at: float | None = None
+    attempts: int = 0
+    """The number of times that it was skipped although it had its sender's next nonce."""
+
+
+@dataclass(slots=True)
+class _Queue:
+    nonce: int
+    """The sender's next nonce on the chain, as last read."""
+    checked_at: float
+    entries: dict[int, Entry] = field(default_factory=dict)
+
+    def list_executable(self) -> Iterator[Entry]:
+        return (self.entries[nonce] for nonce in takewhile(self.entries.__contains__, count(self.nonce)))
+
+
+class TransactionPool:
+    """Holds each sender's transactions by nonce."""
+
+    def __init__(self) -> None:
+        self.entries: dict[Digest, Entry] = {}
+        self.dropped: dict[Digest, BundleStatus] = {}
+        """The latest transactions that the pool has given up on."""
+        self._queues: dict[bytes, _Queue] = {}
+        self._bytes = self._arrivals = 0
+        self._recent: deque[Digest] = deque(maxlen=MAX_RECENT_HASHES)
+
+    def add(self, transaction: Transaction, account: Account, base_fee: int, now: float) -> None:
+        """Accept a transaction that has passed the stateless checks, or raise `RpcError` with geth's message."""
+        if account.code_hash != EMPTY_CODE_HASH:
+            raise make_error("sender not an eoa")
+        self._advance(transaction.sender, account.nonce)
+        queue = self._queues.get(transaction.sender) or _Queue(account.nonce, now)
+        if transaction.nonce < queue.nonce:
+            raise make_error(f"nonce too low: next nonce {queue.nonce}, tx nonce {transaction.nonce}")
+        if transaction.hash in self.entries:
+            raise make_error("already known")
+        if (replaced := queue.entries.get(transaction.nonce)) is not None:
+            _check_replacement(replaced, transaction)
+        others = [each.transaction for each in queue.entries.values() if each is not replaced]
+        if account.balance < (cost := sum(map(_compute_cost, (transaction, *others)))):
+            raise make_error(describe_funds(transaction, account.balance, cost))
+        is_gapped = transaction.nonce > queue.nonce + sum(1 for _ in queue.list_executable())
+        share = PARKED_SHARE if is_gapped or transaction.max_fee_per_gas < base_fee else 1
+        is_full = len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
+        if is_full or len(others) >= MAX_PER_SENDER:
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, "txpool is full: retry later", {"limit": "gateway"})
+        if replaced is not None:
+            self._remove(replaced, BundleStatus.REPLACED)
+        self._queues[transaction.sender] = queue
+        queue.entries[transaction.nonce] = self.entries[transaction.hash] = Entry(transaction, now)
+        self.dropped.pop(transaction.hash, None)
+        self._bytes += len(transaction.raw)
+        self._arrivals += 1
+        self._recent.append(transaction.hash)
+
+    def list_nonces(self, sender: bytes) -> set[int]:
+        queue = self._queues.get(sender)
+        return set(queue.entries) if queue else set()
+
+    def list_transactions(self) -> list[tuple[Transaction, bool]]:
+        """Return each transaction, and whether no lower nonce of its sender is missing."""
+        ready = {each.transaction.hash for queue in self._queues.values() for each in queue.list_executable()}
+        return [(entry.transaction, digest in ready) for digest, entry in self.entries.items()]
+
+    def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        unseen = 0 if seen is None else max(0, self._arrivals - seen)
+        return list(islice(reversed(self._recent), unseen))[::-1], self._arrivals
+
+    def take(self, base_fee: int, try_spend: Callable[[Transaction], bool]) -> list[Entry]:
+        """Mark and return the transactions of the next wrapper. Senders take turns, and `try_spend` rations them."""
+        taken, gas, size = list[Entry](), 0, 0
+        for sender, queue in list(self._queues.items()):
+            for entry in (each for each in queue.list_executable() if not each.is_wrapped):
+                transaction = entry.transaction
+                added = len(transaction.raw) + ENTRY_HEADER_BYTES
+                if gas + transaction.gas > MAX_WRAPPER_GAS or size + added > MAX_PAYLOAD_BYTES:
+                    return taken
+                if transaction.max_fee_per_gas < base_fee or not try_spend(transaction):
+                    break
+                entry.is_wrapped, gas, size = True, gas + transaction.gas, size + added
+                taken.append(entry)
+                self._queues[sender] = self._queues.pop(sender)
+        return taken
+
+    def settle(self, entries: Iterable[Entry], is_committed: bool, now: float) -> None:
+        """Record the fate of a wrapper. If it did not commit, its transactions wait for another."""
+        for entry in entries:
+            entry.is_wrapped, entry.committed_at = is_committed, now if is_committed else None
+
+    def list_stale(self, now: float, seconds: float) -> list[bytes]:
+        """Return the senders whose nonce may have changed, and was last read at least `seconds` ago."""
+        stale = []
+        for sender, queue in self._queues.items():
+            first = queue.entries.get(queue.nonce)
+            is_in_transit = first is not None and first.is_wrapped and first.committed_at is None
+            if not is_in_transit and now - max(queue.checked_at, (first and first.committed_at) or 0) >= seconds:
+                stale.append(sender)
+        return sorted(stale, key=lambda sender: self._queues[sender].checked_at)
+
+    def update(self, sender: bytes, nonce: int, base_fee: int, now: float) -> None:
+        """Apply a sender's nonce. Forget what has run or cannot run, and let skipped transactions be wrapped again."""
+        self._advance(sender, nonce)
+        if (queue := self._queues.get(sender)) is None:
+            return
+        queue.checked_at, first = now, queue.entries.get(queue.nonce)
+        if first is not None and first.committed_at is not None and now - first.committed_at >= SKIP_SECONDS:
+            self.settle([each for each in queue.entries.values() if each.committed_at is not None], False, now)
+            first.attempts += 1
+            if first.attempts >= MAX_ATTEMPTS:
+                self._remove(first, BundleStatus.INADMISSIBLE)
+        payable = takewhile(lambda each: each.transaction.max_fee_per_gas >= base_fee, queue.list_executable())
+        end = queue.nonce + sum(1 for _ in payable)
+        for entry in [each for key, each in queue.entries.items() if key >= end and not each.is_wrapped]:
+            if now - entry.added_at > MAX_PARKED_SECONDS:
+                self._remove(entry, BundleStatus.EVICTED)
+
+    def _advance(self, sender: bytes, nonce: int) -> None:
+        if (queue := self._queues.get(sender)) is not None and nonce > queue.nonce:
+            queue.nonce = nonce
+            for entry in [each for key, each in queue.entries.items() if key < nonce]:
+                self._remove(entry)
+
+    def _remove(self, entry: Entry, status: BundleStatus | None = None) -> None:
+        transaction = entry.transaction
+        queue = self._queues[transaction.sender]
+        del self.entries[transaction.hash], queue.entries[transaction.nonce]
+        self._bytes -= len(transaction.raw)
+        if not queue.entries:
+            del self._queues[transaction.sender]
+        if status is not None:
+            self.dropped[transaction.hash] = status
+            if len(self.dropped) > MAX_RECENT_HASHES:
+                del self.dropped[next(iter(self.dropped))]
+
+
+def _compute_cost(transaction: Transaction) -> int:
+    return transaction.gas * transaction.max_fee_per_gas + transaction.value
+
+
+def _check_replacement(entry: Entry, new: Transaction) -> None:
+    old, factor = entry.transaction, 100 + PRICE_BUMP_PERCENT
+    if entry.is_wrapped:
+        raise make_error(f"replacement transaction underpriced: nonce {new.nonce} is already in a wrapper")
+    fees = (old.max_fee_per_gas, new.max_fee_per_gas), (old.max_priority_fee_per_gas, new.max_priority_fee_per_gas)
+    if any(100 * offered < factor * earlier for earlier, offered in fees):
+        raise make_error(f"replacement transaction underpriced: raise both fees by {PRICE_BUMP_PERCENT}%")

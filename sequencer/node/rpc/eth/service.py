@@ -1,0 +1,234 @@
+"""Assemble the endpoints of all Ethereum rollups, and serve the methods for bundles, which span them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.encoding import from_json
+from sequencer.api.errors import RpcError
+from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
+from sequencer.api.results import BundleStatus
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth import submission
+from sequencer.node.rpc.eth.backend import EvmBackend
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain_methods import list_chain_methods
+from sequencer.node.rpc.eth.development.controls import Controls
+from sequencer.node.rpc.eth.development.methods import list_development_methods
+from sequencer.node.rpc.eth.development.wallet import Wallet
+from sequencer.node.rpc.eth.endpoint import POOL_METHODS, Endpoint, make_handler
+from sequencer.node.rpc.eth.gateway import reports, simulation
+from sequencer.node.rpc.eth.gateway.service import Gateway
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots
+from sequencer.node.rpc.eth.simulation import bundles
+from sequencer.node.rpc.eth.sources import geth, relay
+from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.eth.sources.local import LocalSource
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk import transport
+
+REPORT_SECONDS = 3.0
+"""How long `seq_getRawBundle` waits for the executors of other rollups."""
+_PRECEDENCE = {BundleStatus.COMMITTED: 0, BundleStatus.PENDING: 1}
+"""A wrapper that has failed counts only if no gateway knows a better one."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutorRole:
+    """What an executor contributes to the endpoint of its own rollup."""
+
+    rollup: str
+    gateway_signer: Signer
+    client: geth.ClientCall | None = None
+    """Set if an execution client runs the rollup."""
+
+
+class EthereumService:
+    """Creates each rollup's endpoint when it is first needed."""
+
+    def __init__(self, node: RpcBackend, backend: EvmBackend, config: RpcConfig, role: ExecutorRole | None) -> None:
+        self._node, self._backend, self._config, self._role = node, backend, config, role
+        self._slots, self._controls = ExecutionSlots(), Controls(node)
+        self._endpoints: dict[str, Endpoint] = {}
+        self._gateway: Gateway | None = None
+        self._connections: list[transport.Endpoint] = []
+        self.handlers = {
+            NETWORK_ID.name: make_handler(NETWORK_ID, self._get_network_id),
+            SEND_RAW_BUNDLE.name: make_handler(SEND_RAW_BUNDLE, self._send_bundle),
+            SIMULATE_RAW_BUNDLE.name: make_handler(SIMULATE_RAW_BUNDLE, self._simulate_bundle),
+            GET_RAW_BUNDLE.name: make_handler(GET_RAW_BUNDLE, self._get_bundle),
+        }
+        """The methods that do not depend on the rollup. The node's root endpoint has them too."""
+
+    @property
+    def rollups(self) -> list[Rollup]:
+        return [rollup for rollup in self._node.genesis.rollups if rollup.chain_id]
+
+    def find_endpoint(self, name: str) -> Endpoint | None:
+        """Return the endpoint of the Ethereum rollup with this name, if there is one."""
+        return next((self._get_endpoint(rollup) for rollup in self.rollups if rollup.name == name), None)
+
+    async def run(self) -> None:
+        """Run the gateway, if the node has one, until cancelled."""
+        try:
+            updates = 0
+            while self._role is not None and self.find_endpoint(self._role.rollup) is None:
+                updates = await self._node.wait_for_update(updates)
+            await (trio.sleep_forever() if self._gateway is None else self._gateway.run())
+        finally:
+            for connection in self._connections:
+                await connection.aclose()  # noqa: ASYNC102 # It shields itself.
+
+    def _get_endpoint(self, rollup: Rollup) -> Endpoint:
+        if rollup.name not in self._endpoints:
+            if not rollup.executors:
+                endpoint = self._make_embedded(rollup)
+            elif self._role is not None and self._role.rollup == rollup.name:
+                endpoint = self._make_executed(rollup, self._role)
+            else:
+                endpoint = self._make_relayed(rollup)
+            endpoint.handlers |= self.handlers
+            self._endpoints[rollup.name] = endpoint
+        return self._endpoints[rollup.name]
+
+    def _make_embedded(self, rollup: Rollup) -> Endpoint:
+        node, limits = self._node, self._config.limits
+        chain = Chain(self._backend, node.genesis, rollup, limits)
+        endpoint = Endpoint(node, source := LocalSource(node, chain, self._slots))
+        endpoint.add_chain(source, list_chain_methods(node, self._slots))
+        endpoint.add_pool(chain.pool, partial(submission.send_transaction, node, chain), limits)
+        send_conditional = partial(submission.send_conditional, node, chain)
+        endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
+        if node.genesis.is_development:
+            endpoint.add_chain(source, list_development_methods(self._controls, Wallet(node, self._slots)))
+        return endpoint
+
+    def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
+        node, limits = self._node, self._config.limits
+        gateway = self._gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source)
+        if role.client is None:
+            chain = Chain(self._backend, node.genesis, rollup, limits, gateway)
+            gateway.source = local = LocalSource(node, chain, self._slots)
+            endpoint = Endpoint(node, local)
+            endpoint.add_chain(local, list_chain_methods(node, self._slots))
+        else:
+            gateway.source = client = geth.GethSource(node, rollup, role.client, gateway, limits)
+            endpoint = Endpoint(node, client)
+            endpoint.add_forwarded(geth.READ_METHODS, client.read)
+        endpoint.add_pool(gateway, gateway.send_transaction, limits)
+        endpoint.add(relay.SIMULATE_LEGS, api.StepsParams, lambda params: gateway.source.run_steps(params.steps))
+        endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
+        endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))
+        return endpoint
+
+    def _make_relayed(self, rollup: Rollup) -> Endpoint:
+        max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
+        connections = [transport.Endpoint(url, max_bytes) for url in self._config.list_executor_urls(rollup.name)]
+        self._connections += connections
+        endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections))
+        reads = [name for name, _, _ in list_chain_methods(self._node, self._slots)]
+        endpoint.add_forwarded(
+            (*POOL_METHODS, *(geth.READ_METHODS if rollup.has_execution_client else reads)), source.call
+        )
+        return endpoint
+
+    def _find_source(self, chain_id: int | None, path: str) -> ChainSource:
+        for rollup in self.rollups:
+            if rollup.chain_id == chain_id:
+                return self._get_endpoint(rollup).source
+        raise DecodeError(path, f"must be one of {', '.join(hex(rollup.chain_id) for rollup in self.rollups)}")
+
+    def _list_external(self, bundle: api.RawBundle) -> list[ChainSource]:
+        """Return the sources of a bundle's external rollups. A malformed leg is left to the later checks."""
+        external, found = {rollup.chain_id for rollup in self.rollups if rollup.executors}, []
+        for leg in bundle.txs if external else ():
+            with suppress(RpcError, DecodeError):
+                is_call = isinstance(leg, dict)
+                chain_id = (from_json(leg, api.CallObject) if is_call else simulation.parse_leg(leg, "$")).chain_id
+                if chain_id in external:
+                    found.append(self._find_source(chain_id, "$"))
+        if found and bundle.conditions:
+            raise DecodeError(
+                "$.bundle.conditions", "are not supported with external rollups; check them in a contract"
+            )
+        return found
+
+    def _get_embedded_chain(self) -> Chain:
+        """Return a chain for the methods that handle all embedded rollups alike, or raise `DecodeError`."""
+        for rollup in self.rollups:
+            if not rollup.executors and isinstance(source := self._get_endpoint(rollup).source, LocalSource):
+                return source.chain
+        known = ", ".join(hex(rollup.chain_id) for rollup in self.rollups)
+        raise DecodeError("$.bundle.txs", f"must be well-formed transactions for the chain ids {known}")
+
+    async def _get_network_id(self, params: NoParams) -> Digest:
+        return self._node.genesis.chain_id
+
+    async def _send_bundle(self, params: api.BundleParams) -> Any:
+        bundle, gateway = params.bundle, self._gateway
+        if not (sources := self._list_external(bundle)):
+            return await submission.send_bundle(self._node, self._get_embedded_chain(), params)
+        if gateway is not None and gateway.source in sources:
+            return {"bundleHash": await gateway.bundles.submit(bundle)}
+        assert isinstance(first := sources[0], relay.RelaySource)
+        return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
+
+    async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
+        if self._list_external(params.bundle):
+            return await simulation.simulate_bundle(self._find_source, params.bundle)
+        return await bundles.simulate_bundle(self._slots, self._get_embedded_chain(), params)
+
+    async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
+        trace = await self._node.get_bundle_trace(params.hash)
+        if (
+            trace.bundle is None
+            and trace.status is not BundleStatus.UNKNOWN
+            and self._node.genesis.item_rules.evm_rollups
+        ):
+            return await submission.get_bundle(self._node, self._get_embedded_chain(), params)
+        if trace.bundle is not None and not trace.bundle.declared_gas:
+            return None
+        found = [report for report in [await self._find_wrapper(params.hash)] if report is not None]
+        if not found or found[0]["status"] not in _PRECEDENCE:
+            with trio.move_on_after(REPORT_SECONDS):
+                async with trio.open_nursery() as nursery:
+                    for rollup in self.rollups:
+                        if isinstance(source := self._get_endpoint(rollup).source, relay.RelaySource):
+                            nursery.start_soon(_ask_executor, source, params.hash, found)
+        best = min(found, key=_rank, default=None)
+        return best and await reports.complete_report(best, self._find_source)
+
+    async def _find_wrapper(self, digest: Digest) -> api.BundleReport | None:
+        """Return what this node knows about a wrapper, or about a bundle or transaction that needs one."""
+        wrapper_id = status = None
+        if self._gateway is not None:
+            with trio.move_on_after(REPORT_SECONDS / 2):
+                await self._gateway.wait_for_index()
+            wrapper_id, status = self._gateway.find(digest)
+        trace = await self._node.get_bundle_trace(wrapper_id or digest)
+        if trace.bundle is not None and trace.bundle.declared_gas:
+            report = reports.describe_wrapper(digest, trace)
+            if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
+                report["status"] = status
+            return report
+        return status and {"bundleHash": digest, "status": status, "reason": "", "height": None, "legs": []}
+
+
+async def _ask_executor(source: relay.RelaySource, digest: Digest, found: list[api.BundleReport]) -> None:
+    with suppress(RpcError, DecodeError, LocalError):
+        if (report := await source.call(relay.GET_BUNDLE, [digest])) is not None:
+            found.append(from_json(report, api.BundleReport, "result"))
+
+
+def _rank(report: api.BundleReport) -> tuple[int, bool]:
+    return _PRECEDENCE.get(report["status"], 2), not any("error" in leg for leg in report["legs"])

@@ -1,0 +1,8 @@
+"""Where an endpoint gets a rollup's chain from.
+
+interface   what filters, subscriptions and gateways need from every source
+local       the engine and the store of this node
+forwarded   another server: the parts that the next two share
+geth        the execution client of this executor
+relay       an executor of the rollup, whose URL is in `rpc.executors`
+"""

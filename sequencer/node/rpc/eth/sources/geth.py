@@ -1,0 +1,204 @@
+"""The source of a rollup that this executor's execution client runs. The client stores only final blocks (A39).
+
+The client's own port has no limits and serves methods that can change its chain. Users therefore reach only a list of
+reads, whose gas and range this module caps.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeAlias
+
+import trio
+from msgspec import Struct, structs
+
+from sequencer.api import ethereum as api
+from sequencer.api.encoding import from_json
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import without_cpu_waits
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.eth.objects import Json, format_transaction
+from sequencer.node.rpc.eth.pool import Pool
+from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
+from sequencer.node.rpc.eth.sources.local import check_nonce
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
+from sequencer.protocol.items.wrapper import COURIER, MAX_WRAPPER_GAS
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.vm.evm.legs import Problem, describe_output
+
+ClientCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
+"""Calls a method of an execution client, and raises like `RpcCaller.call`."""
+
+CALL_METHODS = ("eth_call", "eth_estimateGas", "eth_createAccessList")
+READ_METHODS = (
+    *CALL_METHODS,
+    *("eth_blockNumber", "eth_gasPrice", "eth_maxPriorityFeePerGas", "eth_blobBaseFee", "eth_feeHistory"),
+    *("eth_getBalance", "eth_getTransactionCount", "eth_getCode", "eth_getStorageAt", "eth_getProof"),
+    *("eth_getBlockByNumber", "eth_getBlockByHash", "eth_getBlockReceipts"),
+    *("eth_getBlockTransactionCountByNumber", "eth_getBlockTransactionCountByHash"),
+    *("eth_getUncleCountByBlockNumber", "eth_getUncleCountByBlockHash"),
+    *("eth_getTransactionByBlockNumberAndIndex", "eth_getTransactionByBlockHashAndIndex"),
+    *("eth_getTransactionByHash", "eth_getRawTransactionByHash", "eth_getTransactionReceipt"),
+)
+MAX_LOG_BLOCKS = 10_000
+MAX_CONCURRENT_READS = 4
+"""Reads must leave the client and its connections free for verdicts and blocks."""
+BASE_FEE_SECONDS = 0.25
+"""How long a base fee is reused. The client seals at most one block per second."""
+_HEAD_TAGS = ("pending", "safe", "finalized")
+_INDEXING = "transaction indexing is in progress"
+
+
+class _Proof(Struct, rename="camel"):
+    nonce: api.Quantity
+    balance: api.Quantity
+    code_hash: api.Hash
+
+
+class _CallError(Struct):
+    code: int
+    message: str
+    data: api.Data = b""
+
+
+class _CallResult(Struct, rename="camel"):
+    return_data: api.Data
+    gas_used: api.Quantity
+    logs: tuple[api.LogFields, ...] | None = None
+    max_used_gas: api.Quantity | None = None
+    error: _CallError | None = None
+
+
+class GethSource(ForwardedSource):
+    """An `ExecutedSource`."""
+
+    def __init__(self, node: RpcBackend, rollup: Rollup, client: ClientCall, pool: Pool, limits: RpcLimits) -> None:
+        super().__init__(rollup)
+        self._node, self._client, self._pool, self._limits = node, client, pool, limits
+        self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
+        self._base_fee, self._base_fee_expiry = 0, 0.0
+
+    async def call(self, method: str, params: list[Any]) -> Any:
+        if self._node.get_executed_state().is_frozen(self.rollup.id):
+            raise UnavailableError(f"{self.rollup.name} is frozen on this executor; seq_status tells why (A12)")
+        try:
+            with without_cpu_waits():
+                async with self._slots:
+                    return await self._client(method, params)
+        except UnreachableError:
+            raise UnavailableError("the execution client does not respond; retry later") from None
+        except ResponseError as error:
+            if error.message == _INDEXING:  # geth says this of an unknown hash until it has indexed its first block.
+                return None
+            raise convert_error(error) from None
+
+    async def read(self, method: str, params: list[Any]) -> Any:
+        """Answer one of `READ_METHODS` for a user."""
+        match method, params:
+            case "eth_getTransactionCount", [address, "pending"]:
+                return hex(await self._pool.get_pending_nonce(api.read_address(address, "$.address")))
+            case "eth_getTransactionByHash" | "eth_getRawTransactionByHash", [digest]:
+                # The pool is asked first, so that a block that is sealed during the call is not missed.
+                pending = self._pool.get_transaction(api.read_data(digest, "$.hash", 32, 32))
+                if (found := await self.call(method, params)) not in (None, "0x") or pending is None:
+                    return found
+                return format_transaction(pending) if method == "eth_getTransactionByHash" else pending.raw
+            case "eth_getProof", [_, list(slots), *_] if len(slots) > api.MAX_STORAGE_SLOTS:
+                raise DecodeError("$[1]", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
+        if method in CALL_METHODS:
+            cap = self._limits.max_call_gas if method == "eth_call" else MAX_WRAPPER_GAS
+            params = [_cap_gas(next(iter(params), None), cap), *params[1:]]
+        return await self.call(method, list(map(_replace_tag, params)))
+
+    async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
+        if criteria.block_hash is None:
+            head = await self.get_head_number()
+            bounds = criteria.from_block, criteria.to_block
+            first, last = (each if isinstance(each, int) else 0 if each == "earliest" else head for each in bounds)
+            if last - first >= MAX_LOG_BLOCKS:
+                message = f"exceed maximum block range: {MAX_LOG_BLOCKS}"
+                raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
+            criteria = structs.replace(criteria, from_block=first, to_block=last)
+        return await super().get_logs(criteria)
+
+    async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        return self._pool.list_arrivals(seen)
+
+    async def read_account(self, address: bytes) -> Account:
+        proof = from_json(await self.call("eth_getProof", [address, [], "latest"]), _Proof, "result")
+        return Account(proof.nonce, proof.balance, proof.code_hash if any(proof.code_hash) else EMPTY_CODE_HASH)
+
+    async def get_base_fee(self) -> int:
+        if trio.current_time() >= self._base_fee_expiry:
+            history = await self.call("eth_feeHistory", ["0x1", "latest", []])
+            self._base_fee = api.read_quantity(history["baseFeePerGas"][-1], "result")
+            self._base_fee_expiry = trio.current_time() + BASE_FEE_SECONDS
+        return self._base_fee
+
+    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+        if problem := await self._check_admission([step.call for step in steps]):
+            return api.StepResult(*problem)
+        calls, delivered = list[Json](), set[bytes]()
+        for step in steps:
+            for key, payload in step.inbox:
+                if key not in delivered:
+                    delivered.add(key)
+                    data = encode_call("deliver(bytes32,bytes)", key, payload)
+                    calls.append({"from": COURIER, "to": MAILBOX_ADDRESS, "input": data})
+            gas = min(step.call.gas or MAX_WRAPPER_GAS, MAX_WRAPPER_GAS)
+            calls.append(format_call(structs.replace(step.call, gas=gas)))
+        # Only the wrapper's limit applies, which the legs need not respect together while their gas is estimated.
+        block = {"calls": calls, "blockOverrides": {"gasLimit": hex(len(calls) * MAX_WRAPPER_GAS)}}
+        (simulated,) = await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"])
+        results = from_json(simulated["calls"], list[_CallResult], "result")
+        return _describe(next((each for each in results if each.error), results[-1]))
+
+    async def _check_admission(self, calls: Sequence[api.CallObject]) -> Problem | None:
+        """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
+        accounts, costs = dict[bytes, Account](), Counter[bytes]()
+        for call in calls:
+            sender = call.sender or bytes(20)
+            nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
+            accounts[sender] = account._replace(nonce=nonce + 1)
+            costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
+            if code_hash != EMPTY_CODE_HASH:
+                return "NOT_EOA", "sender not an eoa"
+            if call.max_fee_per_gas is not None and call.max_fee_per_gas < (base_fee := await self.get_base_fee()):
+                fees = f"maxFeePerGas: {call.max_fee_per_gas}, baseFee: {base_fee}"
+                return "UNDERPRICED", f"max fee per gas less than block base fee: {fees}"
+            if call.nonce is not None and (problem := check_nonce(nonce, call.nonce)):
+                return problem
+            if balance < costs[sender]:
+                funds = f"address 0x{sender.hex()} have {balance} want {costs[sender]}"
+                return "INSUFFICIENT", f"insufficient funds for gas * price + value: {funds}"
+        return None
+
+
+def _cap_gas(call: object, cap: int) -> Json:
+    """Return a call object with a gas limit. Only known fields pass, because geth ignores the case of their names."""
+    gas = from_json(call, api.CallObject, "$.transaction").gas
+    assert isinstance(call, dict)
+    known = {name: call[name] for name in api.CallObject.__struct_encode_fields__ if name in call}
+    return known | {"gas": hex(min(gas or cap, cap))}
+
+
+def _replace_tag(value: object) -> object:
+    """Make every tag mean the head, as on the other rollups. geth would build a pending block of its own."""
+    tag = value.get("blockNumber") if isinstance(value, dict) else value
+    return "latest" if tag in _HEAD_TAGS else value
+
+
+def _describe(result: _CallResult) -> api.StepResult:
+    gas = result.gas_used, result.max_used_gas or result.gas_used
+    if (error := result.error) is None:
+        return api.StepResult("", "", *gas, result.return_data, result.logs or ())
+    if error.code == ErrorCode.EXECUTION_REVERTED:
+        return api.StepResult("REVERT", describe_output(error.data), *gas, error.data)
+    return api.StepResult("HALT", error.message, *gas)

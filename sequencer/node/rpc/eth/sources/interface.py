@@ -1,0 +1,51 @@
+"""The interface that hides who executes an Ethereum rollup."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from sequencer.api import ethereum as api
+from sequencer.node.rpc.eth.logs import LogMatcher
+from sequencer.node.rpc.eth.objects import Json
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.primitives import Digest
+
+
+class ChainSource(Protocol):
+    """The final blocks of one rollup. A method may raise `RpcError`, `UnavailableError` or `NotExecutedError`."""
+
+    rollup: Rollup
+
+    async def get_head_number(self) -> int: ...
+
+    async def read_headers(self, numbers: range) -> list[Json]:
+        """Return the headers in a prefix of `numbers`, which must not exceed the head."""
+
+    async def search_logs(self, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
+        """Return the matches in a prefix of `numbers`, and the end of that prefix."""
+
+    async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
+        """Return the result of `eth_getLogs`."""
+
+    async def get_receipt(self, digest: Digest) -> Json | None: ...
+
+    def list_reverts(self, seen: int | None) -> tuple[list[int], int]:
+        """Return the heads after the recent reverts but the first `seen`, and the number of reverts (A44)."""
+
+    async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        """Return the transactions that entered the pool since a position, and the current position."""
+
+    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+        """Simulate transactions one after another in the next block."""
+
+
+class ExecutedSource(ChainSource, Protocol):
+    """The source of a rollup that this node executes, which its gateway can therefore trust."""
+
+    async def read_account(self, address: bytes) -> Account:
+        """Return an account at the head. The code hash is that of no code if the account may send transactions."""
+
+    async def get_base_fee(self) -> int:
+        """Return the base fee of the next block in wei."""

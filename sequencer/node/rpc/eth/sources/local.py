@@ -1,0 +1,123 @@
+"""The source of an EVM rollup that runs in this program, on every node or on this executor."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from sequencer.api import ethereum as api
+from sequencer.node.http.cpu_budget import cpu_checkpoint
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.eth import logs, receipts
+from sequencer.node.rpc.eth.calls import check_call, read_call
+from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.objects import Json, format_header, format_log
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.primitives import Digest
+from sequencer.vm.evm.execution import REVERTED, Environment, Execution
+from sequencer.vm.evm.legs import Problem, check_sender, describe_funds, describe_output
+from sequencer.vm.evm.mailbox import Mailbox
+from sequencer.vm.evm.vm import EvmVM
+
+
+class LocalSource:
+    """An `ExecutedSource`. On an embedded rollup, `run_steps` accepts steps for all embedded rollups."""
+
+    def __init__(self, node: RpcBackend, chain: Chain, slots: ExecutionSlots) -> None:
+        self.rollup = chain.rollup
+        self._node, self._chain, self._slots = node, chain, slots
+
+    @property
+    def chain(self) -> Chain:
+        """The chain, unless this executor has no valid state for it, which raises `NotExecutedError` (A12)."""
+        self._node.get_executed_state(self.rollup.id)
+        return self._chain
+
+    async def get_head_number(self) -> int:
+        return self.chain.head.number
+
+    async def read_headers(self, numbers: range) -> list[Json]:
+        start, headers = numbers.start, list[Json]()
+        while start < numbers.stop:
+            await cpu_checkpoint()
+            blocks, start = await self.chain.read_blocks(range(start, numbers.stop))
+            headers += [format_header(block.header) for block in blocks]
+        return headers
+
+    async def search_logs(self, matcher: logs.LogMatcher, numbers: range) -> tuple[list[Json], int]:
+        return await logs.search_logs(self.chain, matcher, numbers)
+
+    async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
+        return await logs.get_logs(self.chain, api.LogParams(criteria))
+
+    async def get_receipt(self, digest: Digest) -> Json | None:
+        return await receipts.get_receipt(self._node, self.chain, api.HashParams(digest))
+
+    def list_reverts(self, seen: int | None) -> tuple[list[int], int]:
+        return ([], 0) if self.rollup.executors else self._chain.backend.list_reverts(self.rollup.id, seen)
+
+    async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        return self._chain.pool.list_arrivals(seen)
+
+    async def read_account(self, address: bytes) -> layout.Account:
+        state = await self.chain.get_state(None)
+        account = layout.read_account(state, address)
+        return account._replace(code_hash=layout.EMPTY_CODE_HASH) if layout.is_delegated(state, account) else account
+
+    async def get_base_fee(self) -> int:
+        return compute_next_base_fee(self.chain.head, self._chain.parameters)
+
+    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+        async with self._slots.hold():
+            chains, result = self._open_next_blocks(), api.StepResult()
+            for index, step in enumerate(steps):
+                vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
+                transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
+                check_call(transaction)
+                if problem := _check_sender(vm, transaction):
+                    return api.StepResult(*problem)
+                inbox = Mailbox({key: (0, payload) for key, payload in step.inbox}).make_transient_storage()
+                running = vm.execute_transaction(transaction, environment, inbox, None, chains.get)
+                if (result := _describe(await run_sliced(running))).code:
+                    break
+            return result
+
+    def _open_next_blocks(self) -> dict[int, tuple[EvmVM, Environment]]:
+        chain = self.chain
+        runner = chain.backend.make_runner()
+        if not self.rollup.executors:
+            return {vm.rollup.chain_id: (vm, vm.get_environment(runner.evm_block)) for vm in runner.vms.values()}
+        vm = chain.make_vm(chain.backend.get_latest_state(self.rollup.id))
+        return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}
+
+
+def check_nonce(expected: int, nonce: int) -> Problem | None:
+    """Return a failure with geth's message unless a transaction has its sender's next nonce."""
+    order = "low" if nonce < expected else "high"
+    return None if nonce == expected else ("NONCE", f"nonce too {order}: next nonce {expected}, tx nonce {nonce}")
+
+
+def _check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
+    """Apply the checks of A47. A transaction without fees is free."""
+    nonce, balance, _ = layout.read_account(vm.state, transaction.sender)
+    priced = structs.replace(transaction, max_fee_per_gas=transaction.max_fee_per_gas or vm.base_fee)
+    if problem := check_sender(vm, priced) or check_nonce(nonce, transaction.nonce):
+        return problem
+    cost = transaction.gas * transaction.max_fee_per_gas + transaction.value
+    return ("INSUFFICIENT", describe_funds(transaction, balance, cost)) if balance < cost else None
+
+
+def _describe(execution: Execution) -> api.StepResult:
+    code, error = "HALT" if execution.error else "", execution.error or ""
+    if execution.error == REVERTED:
+        code, error = "REVERT", describe_output(execution.output)
+    remote = tuple(
+        api.RemoteLogs(chainId=hex(chain_id), logs=list(map(format_log, each)))
+        for chain_id, each in execution.remote_logs
+    )
+    own = tuple(map(format_log, execution.logs))
+    return api.StepResult(code, error, execution.gas_used, execution.gas_spent, execution.output, own, remote)

@@ -1,0 +1,64 @@
+"""The source of an external rollup that this node does not execute. It relays to that rollup's executors (A39)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import trio
+
+from sequencer.api import ethereum as api
+from sequencer.api.encoding import from_json
+from sequencer.api.errors import ErrorCode
+from sequencer.node.http.guard import EVM_PATH_PREFIX
+from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
+from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.transport import RpcCaller
+
+SIMULATE_LEGS, GET_BUNDLE, GET_ARRIVALS = "executor_simulateLegs", "executor_getBundle", "executor_getArrivals"
+"""The methods that only executors serve, and that never cause a further relay."""
+SUSPECT_SECONDS = 4.0
+"""An executor that was silent for this long when a call was cancelled is not asked first next time."""
+
+
+class RelaySource(ForwardedSource):
+    """Stays with one executor for as long as it answers, because only that one knows its pool."""
+
+    def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller]) -> None:
+        super().__init__(rollup)
+        self._executors = list(executors)
+
+    async def call(self, method: str, params: list[Any]) -> Any:
+        if not self._executors:
+            raise NotExecutedError(self.rollup, "rpc.executors has no URL for it")
+        problem = ""
+        for executor in self._executors.copy():
+            started = trio.current_time()
+            try:
+                return await executor.call(method, params, EVM_PATH_PREFIX + self.rollup.name)
+            except UnreachableError:
+                problem = problem or "it does not respond"  # The error would reveal a private URL.
+            except ResponseError as error:
+                if error.code not in (ErrorCode.NOT_EXECUTED, ErrorCode.UNAVAILABLE):
+                    raise convert_error(error) from None
+                problem = error.message
+            except trio.Cancelled:
+                if trio.current_time() - started > SUSPECT_SECONDS:
+                    self._demote(executor)
+                raise
+            self._demote(executor)
+        raise UnavailableError(f"no executor of {self.rollup.name} is available: {problem}")
+
+    def _demote(self, executor: RpcCaller) -> None:
+        self._executors.sort(key=lambda each: each is executor)
+
+    async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
+        hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")
+        return hashes, position
+
+    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+        encoded = [{"call": format_call(step.call), "inbox": step.inbox} for step in steps]
+        return from_json(await self.call(SIMULATE_LEGS, [encoded]), api.StepResult, "result")

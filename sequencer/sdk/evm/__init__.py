@@ -1,0 +1,31 @@
+"""A client for EVM rollups, which sends Ethereum transactions and atomic bundles of them.
+
+Example:
+    async with EvmClient("http://127.0.0.1:8600") as client:
+        data = encode_call("transfer(address,uint256)", recipient, 5)
+        outcome = await client.send_bundle([Call("evm-a", token, data, key=key), Call("evm-b", token, data, key=key)])
+
+Addresses are 20 bytes, keys are 32 bytes, and amounts are in wei. Whether a bundle committed is verified against the
+genesis. Call results, logs, gas and revert reasons are the node's report.
+
+Transactions for an external rollup travel in a *wrapper* (A36), for which a gateway pays unless the caller does. One of
+the nodes must execute that rollup or relay to its executors, as every node of a devnet does.
+"""
+
+from sequencer.sdk.evm.client import ENCRYPTED_FEE_HEADROOM, EvmClient, SyncEvmClient
+from sequencer.sdk.evm.signing import add_plaintext_marker, bind_and_sign, verify_proof
+from sequencer.sdk.evm.types import Call, LegResult, Outcome, RevertedError, SignedItem
+
+__all__ = [
+    "ENCRYPTED_FEE_HEADROOM",
+    "Call",
+    "EvmClient",
+    "LegResult",
+    "Outcome",
+    "RevertedError",
+    "SignedItem",
+    "SyncEvmClient",
+    "add_plaintext_marker",
+    "bind_and_sign",
+    "verify_proof",
+]

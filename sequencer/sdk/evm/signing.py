@@ -1,0 +1,73 @@
+"""Bind and sign Ethereum transactions, and verify their receipts, without a node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from sequencer.api.encoding import to_hex
+from sequencer.api.erc7796 import expand_evm_conditions
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.transaction import (
+    Transaction,
+    sign_transaction,
+)
+from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.encrypted_bundle import compute_plaintext_marker
+from sequencer.protocol.items.evm_bundle import (
+    PLAINTEXT_MARKER_ADDRESS,
+    hash_conditions,
+)
+from sequencer.protocol.light import LightClient, VerifiedReceipt, verify_receipt, verify_trusted
+from sequencer.protocol.primitives import Digest
+from sequencer.sdk.epoch_sync import get_time_ms
+from sequencer.sdk.evm.types import Conditions, SignedItem
+
+
+def bind_and_sign(
+    network_id: Digest,
+    transactions: Sequence[Transaction],
+    keys: Sequence[bytes],
+    valid_until: int,
+    conditions: Conditions = (),
+    extra: bytes | None = None,
+) -> SignedItem:
+    """Sign complete transactions as one bundle without a node. `keys` has the key of each transaction's `sender`.
+
+    `extra` is the result of `compute_extra` for a bundle that has other legs in place of conditions (A36).
+    """
+    if not 0 < valid_until < 2**64:
+        raise LocalError(f"valid_until: expected a positive timestamp in seconds, got {valid_until}")
+    extra = extra or hash_conditions(expand_evm_conditions(conditions))
+    binding = compute_binding(network_id, valid_until, extra, transactions)
+    legs = zip(transactions, keys, strict=True)
+    signed = tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs)
+    return SignedItem(signed, valid_until, conditions)
+
+
+def add_plaintext_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
+    """Return an unsigned transaction that is valid only in the encrypted bundle of `header`, for `MARKER_GAS` (H5)."""
+    entry = (PLAINTEXT_MARKER_ADDRESS, (compute_plaintext_marker(header),))
+    return structs.replace(transaction, access_list=(*transaction.access_list, entry))
+
+
+def verify_proof(proof: bytes, light: LightClient, transaction_hashes: Sequence[bytes]) -> VerifiedReceipt:
+    """Verify offline that a receipt file proves the outcome of exactly these transactions, in this order.
+
+    `light` must know the committee that signed, as `Client.light` does after `fetch_proof` or `sync_epochs`.
+
+    Raises:
+        VerificationError: The proof is invalid or covers other transactions.
+    """
+    receipt = verify_trusted(verify_receipt, proof, light, get_time_ms())
+    check_covers(receipt, transaction_hashes)
+    return receipt
+
+
+def check_covers(receipt: VerifiedReceipt, hashes: Sequence[bytes]) -> None:
+    """Raise `VerificationError` unless the receipt's legs have exactly these digests."""
+    if receipt.leg_digests != tuple(hashes):
+        covered = ", ".join(map(to_hex, receipt.leg_digests))
+        raise VerificationError(f"receipt: covers other transactions: {covered}", check="receipt.legs")

@@ -1,0 +1,107 @@
+"""Build the wrappers that a sender pays for, and check those that a gateway reports (A36)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.ethereum.block import Log
+from sequencer.protocol.ethereum.mailbox import Message, read_sent
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.bundle import Bundle, Leg, OutputReference
+from sequencer.protocol.items.wrapper import compute_extra, make_legs
+from sequencer.protocol.primitives import Address, Digest, Height
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, DEFAULT_VALID_HEIGHTS, BundleBuilder, declare_access
+from sequencer.sdk.evm.signing import bind_and_sign
+from sequencer.sdk.evm.types import LegReport, SignedItem
+
+
+@dataclass(frozen=True, slots=True)
+class WrapperDraft:
+    """Signed transactions and the legs of their wrapper, which still lacks a sequence number."""
+
+    genesis: Genesis
+    payer: Address
+    item: SignedItem
+    legs: tuple[Leg, ...]
+    deps: tuple[Digest, ...]
+
+    def build(self, sequence: int, height: Height, channel: int = 0) -> Bundle:
+        """Return the unsigned wrapper, which is valid from `height`."""
+        rules = self.genesis.item_rules
+        is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
+        within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
+        window = height, height + DEFAULT_VALID_HEIGHTS
+        return Bundle(rules.chain_id, self.payer, channel, sequence, *window, within, self.deps, self.legs)
+
+
+def draft_wrapper(
+    genesis: Genesis,
+    payer: Address,
+    parts: Sequence[Transaction | BundleBuilder],
+    keys: Sequence[bytes],
+    valid_until: int,
+    messages: Sequence[Sequence[Message]] = (),
+) -> WrapperDraft:
+    """Bind and sign the transactions among the parts of a bundle, without a node.
+
+    Args:
+        genesis: The network, with its current rollups.
+        payer: The sequencer account that pays for the wrapper.
+        parts: Complete unsigned transactions, and builders whose legs and dependencies join the bundle at that place.
+        keys: The key of each transaction's sender.
+        valid_until: The last block timestamp, in seconds.
+        messages: What each transaction sends through the mailbox. By default it sends nothing.
+    """
+    rollups = {chain_id: rollup for rollup, chain_id in genesis.item_rules.chain_ids.items()}
+    legs, deps, transactions = list[Leg](), list[Digest](), dict[int, Transaction]()
+    for part in parts:
+        if isinstance(part, Transaction):
+            transactions[len(legs)] = part
+            legs.append(Leg(rollups[part.chain_id or 0], payer, (), (), ()))
+        else:
+            legs += [_shift_references(leg, len(legs)) for leg in part.legs]
+            deps += part.deps
+    # The binding covers the other legs, so their access sets must be final by then.
+    declared = declare_access(Bundle(genesis.chain_id, payer, 0, 0, 0, 0, 0, (), tuple(legs)), genesis).legs
+    extra = compute_extra([transactions.get(index, leg) for index, leg in enumerate(declared)])
+    item = bind_and_sign(genesis.chain_id, list(transactions.values()), keys, valid_until, extra=extra)
+    signed = dict(zip(transactions, item.transactions, strict=True))
+    bound = [signed.get(index, leg) for index, leg in enumerate(declared)]
+    sent = dict(zip(transactions, messages, strict=False))
+    return WrapperDraft(genesis, payer, item, make_legs(bound, sent, payer, valid_until, genesis.item_rules), (*deps,))
+
+
+def _shift_references(leg: Leg, offset: int) -> Leg:
+    """Return a builder's leg for a bundle in which `offset` legs precede that builder's."""
+    operations = []
+    for operation in leg.operations:
+        arguments = (
+            OutputReference(each.leg + offset, each.name) if isinstance(each, OutputReference) else each
+            for each in operation.arguments
+        )
+        operations.append(structs.replace(operation, arguments=tuple(arguments)))
+    return structs.replace(leg, operations=tuple(operations))
+
+
+def list_messages(leg: LegReport) -> list[Message]:
+    """Return the messages that a simulated leg has sent."""
+    logs = (Log(each["address"], each["topics"], each["data"]) for each in leg.logs)
+    return [Message.from_log(log) for log in logs if read_sent(log)]
+
+
+def open_wrapper(encoded: bytes, item: SignedItem) -> Bundle:
+    """Decode a gateway's wrapper. Raise `VerificationError` unless it carries the item's transactions."""
+    wrapper, raws = decode(encoded, Bundle, "wrapper"), [each.raw for each in item.transactions]
+    if item.valid_until:
+        is_carried = [leg.entries[0] if leg.gas else None for leg in wrapper.legs] == raws
+    else:
+        is_carried = bool(wrapper.legs[0].gas) and not wrapper.decide_within and raws[0] in wrapper.legs[0].entries
+    if not is_carried:
+        raise VerificationError("wrapper: carries other transactions", check="receipt.legs")
+    return wrapper

@@ -1,0 +1,102 @@
+"""External `evm` rollups on real nodes: the endpoint, the gateway and the SDK. Users ask only the validator (A39)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import trio
+
+from examples.mixed import HOLDER, KEY, OTHER_KEY, SUPPLY, deploy_token
+from sequencer.node.home.home import change_setting
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+from sequencer.protocol.items.wrapper import COURIER_KEY
+from sequencer.sdk import BundleBuilder, operation
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, EvmClient, RevertedError
+from tests.support.node_cluster import NodeCluster
+
+ROLLUPS = "left:evm:executors=1,right:evm:executors=1,inner:evm,alpha"
+RECIPIENT = bytes([7]) * 20
+SECONDS = 120
+
+
+@pytest.fixture
+async def cluster(nursery: trio.Nursery, tmp_path: Path) -> NodeCluster:
+    """Archive nodes, each of which knows the executors that started before it."""
+    parameters, urls = {"max_blocking_heights": 256}, list[str]()
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, parameters=parameters, is_development=True)
+    for name in ("right-0", "left-0", "val0"):
+        change_setting(cluster.get_home(name), "rpc.executors", json.dumps(urls))
+        await cluster.start(name)
+        addresses = cluster.nodes[name].addresses
+        assert addresses is not None
+        urls.append(f"{name.removesuffix('-0')}={addresses.rpc}")
+    return cluster
+
+
+@pytest.fixture
+async def evm(cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EvmClient]:
+    for module in ("sdk.evm.wrappers", "node.rpc.eth.gateway.payer"):  # A busy machine must not cause timeouts.
+        monkeypatch.setattr(f"sequencer.{module}.DEFAULT_DECIDE_WITHIN", 256)
+    async with EvmClient(cluster.nodes["val0"].client) as client:
+        yield client
+
+
+async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
+    cluster: NodeCluster, evm: EvmClient
+) -> None:
+    token, alice = await deploy_token(evm, ["left", "right", "inner"]), cluster.accounts["alice"]
+
+    def bridge(destination: str, claimant: bytes = HOLDER, gas: int | None = None) -> list[Call]:
+        send = encode_call("bridge(uint256,address,uint256)", evm.get_rollup(destination).chain_id, HOLDER, 10)
+        claim = encode_call("claim(uint256,address)", evm.get_rollup("left").chain_id, claimant)
+        return [Call("left", token, send, key=KEY, gas=gas), Call(destination, token, claim, key=KEY, gas=gas)]
+
+    logs = await evm.request("right", "eth_newFilter", {"address": token})
+    outcome = await evm.send_bundle(bridge("right"), seconds=SECONDS)
+    assert outcome.item is not None
+    assert {log["transactionHash"] for log in await evm.request("right", "eth_getFilterChanges", logs)} == {
+        "0x" + outcome.item.hashes[1].hex()
+    }
+    with pytest.raises(ResponseError, match="no such message"):  # The gateway pays for no predictable abort.
+        await evm.send_bundle(bridge("right", RECIPIENT, 200_000))
+    with pytest.raises(RevertedError) as aborted:
+        await evm.send_bundle(bridge("right", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
+    assert aborted.value.outcome is not None
+    assert aborted.value.outcome.reason == "NO:right:REVERT@legs[1]"
+
+    await evm.send_bundle(bridge("inner"), seconds=SECONDS)
+    builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, [operation("set", "kv/mixed", 1)])
+    mixed = (await evm.send_bundle([builder, *bridge("inner")], payer=alice, seconds=SECONDS)).item
+    assert mixed is not None
+    for rollup, digest in zip(("left", "inner"), mixed.hashes, strict=True):
+        receipt = await evm.request(rollup, "eth_getTransactionReceipt", digest)
+        trace = await evm.request(rollup, "debug_traceTransaction", digest, {"tracer": "callTracer"})
+        assert (trace["gasUsed"], trace.get("error")) == (receipt["gasUsed"], None)
+    balances = [
+        await evm.read(name, token, "balanceOf(address)(uint256)", HOLDER) for name in ("left", "right", "inner")
+    ]
+    assert balances == [SUPPLY - 30, 10, 20]
+
+
+async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_archived(
+    evm: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.execution.engine.evm_history.MAX_BLOCKS", 2)
+    calls = [Call("left", RECIPIENT, key=OTHER_KEY, value=1, gas=4_000_000, nonce=nonce) for nonce in range(12)]
+    items = [await evm.sign_transaction(call) for call in calls]
+    for item in reversed(items):
+        await evm.submit(item)
+    assert (await evm.wait(items[-1], SECONDS)).is_committed
+    receipts = [await evm.request("left", "eth_getTransactionReceipt", item.id) for item in items]
+    assert len({receipt["wrapperId"] for receipt in receipts}) == 6
+    balances = [await evm.request("left", "eth_getBalance", RECIPIENT, hex(number)) for number in range(13)]
+    assert balances == list(map(hex, range(13)))
+    assert await evm.request("left", "trace_transaction", items[3].id)
+    courier = Transaction(chain_id=evm.get_rollup("left").chain_id, gas=21_000, to=RECIPIENT, max_fee_per_gas=10**10)
+    with pytest.raises(ResponseError, match="courier"):
+        await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)
