@@ -16,7 +16,7 @@ MARKERS_PER_RECIPIENT = 56
 
 
 def make_marker_key(recipient: str, bit: int) -> str:
-    """Return the key that stands for one bit of a recipient's balance in a sampled state, and that a built-in leg sets."""
+    """Return the key that stands for one bit of a recipient's balance in a sampled state. Built-in legs set it."""
     return f"kv/checker/{recipient}/{bit}"
 
 

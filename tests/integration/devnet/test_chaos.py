@@ -13,7 +13,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.testing.chaos import anvil_state as client_state
+from sequencer.testing.chaos import external_state
 from sequencer.testing.chaos import runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, draw_schedule

@@ -84,10 +84,12 @@ class EthereumService:
             updates = 0
             while self._role is not None and self.find_endpoint(self._role.rollup) is None:
                 updates = await self._node.wait_for_update(updates)
-            await (trio.sleep_forever() if self._gateway is None else self._gateway.run())
+            if self._gateway is not None:
+                await self._gateway.run()
+            await trio.sleep_forever()
         finally:
             for connection in self._connections:
-                await connection.aclose()  # noqa: ASYNC102 # It shields itself.
+                await connection.aclose()
 
     def _get_endpoint(self, rollup: Rollup) -> Endpoint:
         if rollup.name not in self._endpoints:
@@ -180,7 +182,8 @@ class EthereumService:
             return await submission.send_bundle(self._node, self._get_embedded_chain(), params)
         if gateway is not None and gateway.source in sources:
             return {"bundleHash": await gateway.bundles.submit(bundle)}
-        assert isinstance(first := sources[0], relay.RelaySource)
+        first = sources[0]
+        assert isinstance(first, relay.RelaySource)
         return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
 
     async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
@@ -221,7 +224,9 @@ class EthereumService:
             if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
                 report["status"] = status
             return report
-        return status and {"bundleHash": digest, "status": status, "reason": "", "height": None, "legs": []}
+        if status is None:
+            return None
+        return {"bundleHash": digest, "status": status, "reason": "", "height": None, "legs": []}
 
 
 async def _ask_executor(source: relay.RelaySource, digest: Digest, found: list[api.BundleReport]) -> None:
