@@ -96,7 +96,9 @@ def send(
     payer: Annotated[
         str | None,
         Option(
-            metavar="ACCOUNT", help="Key or devnet account that pays for --encrypt.", rich_help_panel=evm.EVM_OPTIONS
+            metavar="ACCOUNT",
+            help="Key or devnet account that pays for --encrypt or for the wrapper.",
+            rich_help_panel=evm.EVM_OPTIONS,
         ),
     ] = None,
     keys: KeyFiles = None,
@@ -125,24 +127,34 @@ def send(
     whose simulation aborts is not sent.
 
     On other rollups, FILE describes the bundle. Its chain id, sequence number, validity window and access sets are
-    filled in if omitted.
+    filled in if omitted. A FILE that precedes --leg options makes a mixed bundle, in which its legs follow theirs.
+
+    A bundle on an external Ethereum rollup goes to a gateway, which pays for its wrapper unless --payer does.
 
     With --encrypt, a remote node needs --genesis or --trust, so that it cannot choose the keys. EVM legs also need
     --payer and --gas-limit, and a --nonce on each rollup's first leg hides the sender from the node. In a FILE,
     `no_wait` defaults to true, and `fee` is the sum of both fees.
     """
+    if not source[0].startswith("--") and source[1:2] and source[1].partition("=")[0] == "--leg":
+        unsupported = {"payer": payer, "encrypt": encrypt or None, "preflight": preflight or None}
+        unsupported |= {"abort_if_contended": no_wait or None, "no_wait": None if wait else True}
+        reject_options("cannot be used with a mixed bundle", **unsupported)
+        legs, client = (
+            evm.parse_legs(source[1:], evm.require_key(private_key), gas_limit),
+            make_client(url, genesis_file, trust),
+        )
+        evm.send_mixed(url, legs, _read_draft(source[:1]) or {}, keys or (), passphrase_file, client, as_json)
+        return
     draft = _read_draft(source)
     if draft is None:
         reject_options("requires a FILE", key=keys, preflight=preflight or None, abort_if_contended=no_wait or None)
         reject_options("requires a FILE", no_wait=None if wait else True)
-        if not encrypt:
-            reject_options("requires --encrypt", payer=payer)
-        elif gas_limit is None:
+        if encrypt and gas_limit is None:
             raise CommandError("--encrypt needs --gas-limit, because a simulation would reveal the legs")
-        elif payer is None:
+        if encrypt and payer is None:
             raise CommandError("--encrypt needs --payer, the sequencer account that pays for the encrypted bundle")
         legs = evm.parse_legs(source, evm.require_key(private_key), gas_limit)
-        evm.send_legs(url, legs, payer, passphrase_file, make_client(url, genesis_file, trust), as_json)
+        evm.send_legs(url, legs, payer, encrypt, passphrase_file, make_client(url, genesis_file, trust), as_json)
         return
     reject_options("requires --leg", gas_limit=gas_limit, payer=payer)
     if encrypt and preflight:

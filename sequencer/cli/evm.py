@@ -56,24 +56,59 @@ def send_legs(
     url: str | None,
     legs: Sequence[Leg],
     payer: str | None,
+    encrypt: bool,
     passphrase_file: Path | None,
     trusted: Client | None,
     as_json: bool,
 ) -> None:
-    """Send a bundle and print its outcome. With a `payer`, the bundle is encrypted."""
+    """Send a bundle and print its outcome. The `payer` pays for its encryption or for its wrapper."""
     from sequencer.api.keys import read_passphrase
     from sequencer.cli.wallet import open_wallet
 
     calls = [leg.call for leg in legs]
 
     async def send(client: EvmClient) -> Outcome:
-        if payer is None:  # The check would reveal the targets of an encrypted bundle.
+        if not encrypt:  # The check would reveal the targets of an encrypted bundle.
+            if payer is not None and not any(client.get_rollup(call.rollup).executors for call in calls):
+                raise CommandError("--payer: requires --encrypt, or a leg on an external rollup")
             await _check_targets(client, legs)
+        if payer is None:
             return await client.send_bundle(calls)
         wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
         if payer not in wallet.accounts:
             raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
-        return await client.send_bundle(calls, encrypt=True, payer=wallet.accounts[payer])
+        return await client.send_bundle(calls, encrypt=encrypt, payer=wallet.accounts[payer])
+
+    _run_and_print(url, calls, send, as_json, trusted)
+
+
+def send_mixed(
+    url: str | None,
+    legs: Sequence[Leg],
+    draft: Mapping[str, Any],
+    keys: Sequence[str],
+    passphrase_file: Path | None,
+    trusted: Client | None,
+    as_json: bool,
+) -> None:
+    """Send a bundle of Ethereum legs followed by the legs of a draft, whose payer pays, and print its outcome."""
+    from sequencer.api.keys import read_passphrase
+    from sequencer.api.transactions import read_bundle
+    from sequencer.cli.wallet import open_wallet
+    from sequencer.sdk.builder import BundleBuilder
+
+    if unknown := sorted(draft.keys() - {"payer", "legs"}):
+        raise CommandError(f"$.{unknown[0]}: the file of a mixed bundle has only `payer` and `legs`; remove it")
+    calls = [leg.call for leg in legs]
+
+    async def send(client: EvmClient) -> Outcome:
+        await _check_targets(client, legs)
+        wallet = await open_wallet(client.client, keys, read_passphrase(passphrase_file))
+        others, signers = read_bundle(await wallet.complete(draft), client.client.genesis), [*wallet.accounts.values()]
+        if (payer := next((each for each in signers if each.address == others.payer), None)) is None:
+            raise CommandError("$.payer: must sign; pass its key with --key", "unknown_key")
+        builder = BundleBuilder(client.client.genesis).add_legs(others.legs)
+        return await client.send_bundle([*calls, builder], payer=payer, signers=signers)
 
     _run_and_print(url, calls, send, as_json, trusted)
 
@@ -294,18 +329,20 @@ def _print_outcome(outcome: Outcome, rollups: Sequence[str], calls: Sequence[Cal
             leg["contract"] = "0x" + transaction.created_address.hex()
         elif transaction.to == CREATE2_DEPLOYER and len(data := transaction.data) >= 32:
             leg["contract"] = "0x" + compute_create2_address(data[:32], data[32:]).hex()
-    encryption = {}
+    carrier = {}
     if outcome.encrypted is not None:
-        encryption = {"encrypted_id": "0x" + outcome.encrypted.signed.id.hex(), "fee": str(outcome.encrypted.fee)}
+        carrier = {"encrypted_id": "0x" + outcome.encrypted.signed.id.hex(), "fee": str(outcome.encrypted.fee)}
+    if outcome.wrapper_id is not None:
+        carrier = {"wrapper_id": "0x" + outcome.wrapper_id.hex()}
     if as_json:
         result = {"status": status, "simulated": item is None, "id": bundle_hash, "height": outcome.height}
-        print_json({**result, **encryption, "reason": outcome.reason, "revert": outcome.error, "legs": legs})
+        print_json({**result, **carrier, "reason": outcome.reason, "revert": outcome.error, "legs": legs})
         return
     fields: dict[str, object] = {
         "status": f"{status} at height {outcome.height}" if item else f"{status} in a simulation; nothing was sent"
     }
     reason = outcome.reason and explain_abort(outcome.reason)
-    fields |= {name: text for name, text in (("reason", reason), ("id", bundle_hash)) if text} | encryption
+    fields |= {name: text for name, text in (("reason", reason), ("id", bundle_hash)) if text} | carrier
     for index, (leg, call) in enumerate(zip(legs, calls, strict=False)):
         if not outcome.is_committed:
             result_text = _describe_failure(outcome.legs[index])

@@ -130,8 +130,22 @@ def load(
 
 def bench(
     workload: Annotated[
-        Literal["transfer", "bundle", "data", "erc20", "encrypted"],
-        Option(help="Transfers, two-leg bundles, 512-byte data entries, ERC-20 transfers or encrypted transfers."),
+        Literal[
+            "transfer",
+            "bundle",
+            "data",
+            "erc20",
+            "encrypted",
+            "external-erc20",
+            "external-bundle",
+            "geth-erc20",
+            "geth-bundle",
+        ],
+        Option(
+            metavar="NAME",
+            help="transfer, bundle, data, erc20 or encrypted. On external Ethereum rollups: "
+            "external-erc20, external-bundle, geth-erc20 or geth-bundle.",
+        ),
     ] = "transfer",
     rate: Annotated[
         float | None,

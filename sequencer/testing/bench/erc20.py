@@ -32,17 +32,22 @@ def prepare(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, T
     network = generate_network(config)
     (rollup,) = network.genesis.rollups
     traffic = TokenTraffic(rollup, keys)
-    state = dict(rollup.state)
-    state.update(list_account_entries(TOKEN_ADDRESS, code=load_contract("Token").deployed_bytecode))
-    for address in traffic.addresses:
-        state.update(list_account_entries(address, BALANCE))
-        state[make_storage_key(TOKEN_ADDRESS, get_balance_slot(address))] = BALANCE.to_bytes(32).lstrip(b"\0")
     genesis = replace(
         network.genesis,
-        rollups=(replace(rollup, state=tuple(sorted(state.items()))),),
+        rollups=(fund(rollup, traffic.addresses),),
         parameters=replace(network.genesis.parameters, evm_gas_per_second=GAS_BUDGET, evm_gas_burst=GAS_BUDGET),
     )
     return replace(network, genesis=genesis), traffic
+
+
+def fund(rollup: Rollup, addresses: Sequence[bytes]) -> Rollup:
+    """Return the rollup with the token, and with ether and tokens for these addresses."""
+    state = dict(rollup.state)
+    state.update(list_account_entries(TOKEN_ADDRESS, code=load_contract("Token").deployed_bytecode))
+    for address in addresses:
+        state.update(list_account_entries(address, BALANCE))
+        state[make_storage_key(TOKEN_ADDRESS, get_balance_slot(address))] = BALANCE.to_bytes(32).lstrip(b"\0")
+    return replace(rollup, state=tuple(sorted(state.items())))
 
 
 def get_balance_slot(address: bytes) -> int:

@@ -20,14 +20,18 @@ import trio
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import LocalError
+from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
+from sequencer.sdk.transport import Endpoint
 from sequencer.testing.bench.bare_vm import BareVm
+from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
+from sequencer.testing.bench.external import SINK
 from sequencer.testing.bench.workloads import WORKLOADS
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import NodeProcess, fork_node, require_running, stop_nodes, wait_until_ready
 from sequencer.testing.devnet.temporary import temporary_directory
-from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
+from sequencer.testing.load.generator import FINAL_SECONDS, LoadGenerator, Phase, ProgressCallback
 from sequencer.testing.load.tracker import LoadReport
 
 DEFAULT_ACCOUNTS = 10_000
@@ -51,6 +55,8 @@ class BenchReport:
     """The greatest resident memory sampled from any validator."""
     bare_vm_us: float | None = None
     """The CPU time per transaction of the EVM without a node, if the workload consists of Ethereum transactions."""
+    executed_per_s: float | None = None
+    """For plain wrappers, whose commit only publishes: the transactions in blocks, over the time until the last."""
 
     @property
     def verify_us(self) -> float:
@@ -75,6 +81,8 @@ class BenchReport:
             "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
             "rss_mb": self.rss_mb,
         }
+        if self.executed_per_s is not None:
+            result["executed_per_s"] = self.executed_per_s
         if self.bare_vm_us is not None and self.cpu_seconds:
             result["per_cpu_s"] = round(final / self.cpu_seconds, 1)
             result["bare_vm_per_cpu_s"] = round(1e6 / self.bare_vm_us, 1)
@@ -92,6 +100,8 @@ class BenchNetwork:
     keys: Sequence[bytes]
     """The private keys of the funded accounts."""
     bare_vm: BareVm | None = None
+    executors: Sequence[NodeProcess] = ()
+    """One for each external Ethereum rollup. Their CPU time and memory are not measured."""
 
     def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
         """Sign the transactions, send them and wait for their outcomes."""
@@ -124,13 +134,29 @@ class BenchNetwork:
                 await trio.sleep(SAMPLE_SECONDS)
 
         async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
+            counts = [await self._count_executed(index) for index in range(len(self.executors))]
             nursery.start_soon(sample)
             cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
             reports = await self.generator.run(client, phases, on_second)
             cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
             nursery.cancel_scope.cancel()
+        executed_per_s = await self._wait_for_execution(counts[0], reports) if len(counts) == 1 else None
         bare_vm_us = self.bare_vm.pop_us_per_transaction() if self.bare_vm else None
-        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us)
+        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us, executed_per_s)
+
+    async def _count_executed(self, index: int) -> int:
+        call = {"to": TOKEN_ADDRESS, "input": encode_call("balanceOf(address)", SINK)}
+        async with Endpoint(self.executors[index].rpc) as executor:
+            return int(await executor.call("eth_call", [call, "latest"], f"evm/{self.genesis.rollups[index].name}"), 16)
+
+    async def _wait_for_execution(self, before: int, reports: Sequence[LoadReport]) -> float:
+        deadline, published = trio.current_time() + FINAL_SECONDS, sum(report.final for report in reports)
+        while (count := await self._count_executed(0) - before) < published:
+            if trio.current_time() > deadline:
+                reports[-1].mismatches.append(f"only {count} of {published} published transactions have run")
+                break
+            await trio.sleep(SAMPLE_SECONDS)
+        return round(count / (trio.current_time() - reports[0].started_at), 1)
 
 
 @contextmanager
@@ -152,7 +178,8 @@ def bench_network(
         try:
             bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)
-            yield BenchNetwork(genesis, nodes, LoadGenerator(traffic, ACCEPT_SECONDS), keys, bare_vm)
+            generator = LoadGenerator(traffic, ACCEPT_SECONDS)
+            yield BenchNetwork(genesis, nodes[:validators], generator, keys, bare_vm, nodes[validators:])
         finally:
             trio.run(stop_nodes, nodes)
 

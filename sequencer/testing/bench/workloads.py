@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from sequencer.protocol.chain.genesis import Genesis, LegFormat
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
-from sequencer.testing.bench import erc20
+from sequencer.testing.bench import erc20, external
 from sequencer.testing.devnet.genesis.accounts import LOAD_ASSET
 from sequencer.testing.devnet.network import DevnetConfig, NetworkSpec, generate_network
 from sequencer.testing.load.traffic import VALID_HEIGHTS, LoadTx, Traffic
@@ -41,6 +41,13 @@ WORKLOADS = {
     "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
     "data": Workload("alpha:data", "512-byte entries", 5_000),
     "erc20": Workload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
+    **{
+        f"{name}-{kind}": Workload(
+            external.describe_rollups(vm, count), unit, rate, external.prepare, erc20.MAX_ACCOUNTS
+        )
+        for name, vm in (("external", "evm"), ("geth", "client"))
+        for kind, count, unit, rate in (("erc20", 1, "ERC-20 transfers", 200), ("bundle", 2, "Two-rollup bundles", 40))
+    },
 }
 
 

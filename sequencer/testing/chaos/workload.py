@@ -101,7 +101,11 @@ class Workload:
             *([rollup, *embedded[:1]] for rollup in self.genesis.rollups if rollup.vm == DATA_VM),
             *_split(self.evm_rollups),
             *_split(self.client_rollups),
-            *([rollup, *self.evm_rollups[:1], *embedded[:1]] for rollup in self.client_rollups),
+            *(
+                [rollup, *self.evm_rollups[:1], *embedded[:1]]
+                for rollup in self.client_rollups
+                if self.evm_rollups or embedded
+            ),
             *([rollup, *embedded[:1]] for rollup in self.evm_rollups[:1] if embedded),
         ]
         if not groups:

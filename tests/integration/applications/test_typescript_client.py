@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, needs_node]
 
 SOURCE = ROOT / "docs/clients/typescript"
 TSC = NODE_MODULES / "typescript/bin/tsc"
-ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm"
+ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm,outer:evm:executors=1"
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
     *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),

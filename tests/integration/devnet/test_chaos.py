@@ -13,8 +13,7 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.testing.chaos import external_state
-from sequencer.testing.chaos import runner, workload
+from sequencer.testing.chaos import external_state, runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, draw_schedule
 from sequencer.testing.devnet import Devnet
@@ -84,8 +83,7 @@ def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_nod
             wait_until(lambda: devnet.states["val0"] == "dead", 60, "val0 to exit")
 
 
-@needs_foundry
-def test_checker_covers_anvil_and_data_rollups_and_notices_a_lost_leg(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_covers_external_evm_and_data_rollups_and_notices_a_lost_leg(monkeypatch: pytest.MonkeyPatch) -> None:
     def hide_payments_on_b(url: str, method: str, *positional: object) -> object:
         is_hidden = url.endswith("/b") and method == "eth_getBalance"
         return (
@@ -98,14 +96,13 @@ def test_checker_covers_anvil_and_data_rollups_and_notices_a_lost_leg(monkeypatc
         decisions = (each.decision for each in checker.workload.submissions if each.group == group)
         return any(each and (reason in each.reason if reason else each.is_committed) for each in decisions)
 
-    monkeypatch.setenv("PATH", TOOL_PATH)
-    with Devnet(validators=1, rollups="alpha,feed:data,a:anvil:executors=1,b:anvil:executors=1") as devnet:
+    with Devnet(validators=1, rollups="alpha,feed:data,inner:evm,a:evm:executors=1,b:evm:executors=1") as devnet:
         with Checker(devnet) as checker:
-            wait_until(lambda: has_outcome("a+b", "NO:b:REVERTED") and has_outcome("feed+alpha", ""), 60, "outcomes")
+            wait_until(lambda: has_outcome("a+b", "NO:b:REVERT") and has_outcome("feed+alpha", ""), 60, "outcomes")
             devnet.kill("b-0")
-        monkeypatch.setattr(client_state, "call", hide_payments_on_b)
+        monkeypatch.setattr(external_state, "call", hide_payments_on_b)
         checker = Checker(devnet)
-        with pytest.raises(ViolationError, match=r"committed, but took effect on \['a'\] of") as raised, checker:
+        with pytest.raises(ViolationError, match=r"committed, but took effect on \['(a|inner)'") as raised, checker:
             wait_until(lambda: any(each.invariant == "atomicity" for each in checker.violations), 60, "a violation")
         assert "the supply of wei on b changed" in str(raised.value)
 

@@ -1,6 +1,6 @@
 /** Talks to a node over JSON-RPC (specs/rpc.md) and verifies the outcomes that it reports. */
 import { toHex, type Hex } from "viem";
-import { buildBundle, type BundleRequest } from "./builder.js";
+import { buildBundle, type BundleRequest, type LegRequest } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { bytes } from "./codec.js";
 import { hash } from "./crypto.js";
@@ -11,6 +11,7 @@ import { decodeDirectory, decodeGenesis, type Genesis } from "./genesis.js";
 import type { SignedBundle } from "./item.js";
 import { LightClient, type LightClientOptions } from "./light.js";
 import { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
+import { buildWrapper, isTransaction, readMessages } from "./wrapper.js";
 
 const UNAVAILABLE = -32002;
 const LIMIT_EXCEEDED = -32005;
@@ -27,8 +28,9 @@ const FEE_HEADROOM = 2n;
 type Optional<T, Keys extends keyof T> = Omit<T, Keys> & Partial<Pick<T, Keys>>;
 
 export interface EvmBundleRequest extends Optional<Omit<EvmBundle, "legs">, "validUntil"> {
-  legs: Optional<EvmLeg, "nonce" | "gas">[];
+  legs: EvmLegRequest[];
 }
+type EvmLegRequest = Optional<EvmLeg, "nonce" | "gas">;
 
 interface StatusReport {
   status: string;
@@ -152,13 +154,34 @@ export class Client {
   }
 
   /**
+   * Like `prepareEvmBundle` and `prepareBundle` together, for transactions on any Ethereum rollups beside other legs.
+   *
+   * It signs the transactions with the messages of their simulation, and returns the wrapper for `signBundle` (A36).
+   */
+  async prepareWrapper(request: { payer: Hex; legs: (EvmLegRequest | LegRequest)[]; deadline?: bigint }): Promise<Bundle> {
+    const requests = request.legs.filter((leg) => isTransaction<EvmLegRequest>(leg)) as EvmLegRequest[];
+    const { legs, validUntil: deadline } = await this.prepareEvmBundle({ legs: requests, validUntil: request.deadline });
+    const txs = legs.map(({ rollup, account, to, data, value = 0n, gas }) => {
+      const chainId = toHex(getEvmRollup(this.genesis, rollup, "bundle.legs", true).evmChainId);
+      return { chainId, from: account.address, to, data, value: toHex(value), gas: toHex(gas) };
+    });
+    type Logs = Parameters<typeof readMessages>[0];
+    const simulation = await this.request<{ legs: { logs: Logs }[] }>("seq_simulateRawBundle", [{ txs }]);
+    const wrapped = legs.map((leg, i) => ({ ...leg, messages: readMessages(simulation.legs[i]!.logs) }));
+    const merged = request.legs.map((leg) => (isTransaction<EvmLegRequest>(leg) ? wrapped.shift()! : leg));
+    const { payer } = request;
+    const { sequence, validFrom } = await this.prepareBundle({ payer, legs: [{ rollup: "system" }] });
+    return buildWrapper(this.genesis, { payer, legs: merged, deadline, sequence, validFrom });
+  }
+
+  /**
    * Fills in the missing nonces, gas limits and maximum fees of an EVM bundle, and a deadline of two minutes.
    *
    * Throws a SimulationError if a gas limit is missing and the legs would abort. The simulation ignores the conditions.
    */
   async prepareEvmBundle({ legs: requests, validUntil, conditions }: EvmBundleRequest): Promise<EvmBundle> {
     const txs = requests.map(({ rollup, account, to, data, value = 0n, gas }, i) => {
-      const chainId = toHex(getEvmRollup(this.genesis, rollup, `bundle.legs[${i}].rollup`).evmChainId);
+      const chainId = toHex(getEvmRollup(this.genesis, rollup, `bundle.legs[${i}].rollup`, true).evmChainId);
       return {
         chainId,
         from: account.address,

@@ -15,6 +15,7 @@ const TAGS = {
   BLOCK: "ssq-blck",
   BUNDLE: "ssq-bndl",
   LEG: "ssq-leg0",
+  OTHER_LEGS: "ssq-legs",
   COMMITMENT: "ssq-cmmt",
   VALIDATORS: "ssq-vals",
   EPOCH_SEED: "ssq-seed",

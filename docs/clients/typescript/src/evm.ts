@@ -42,7 +42,7 @@ export type EvmBody = c.Decoded<typeof evmBody>;
 const transactions = c.list(c.bytes(1, 65_536), 16, 1);
 
 export interface EvmLeg {
-  /** The name of an embedded EVM rollup. */
+  /** The name of an embedded EVM rollup or, in a wrapper, of any Ethereum rollup. */
   rollup: string;
   account: Pick<LocalAccount, "address" | "signTransaction">;
   nonce: number;
@@ -71,21 +71,22 @@ export interface BoundFields extends Pick<EvmLeg, "gas" | "to" | "data" | "value
   nonce: bigint;
 }
 
-export function getEvmRollup({ rollups }: Genesis, name: string, path: string): Rollup {
-  const candidates = rollups.filter(({ vm, kind }) => vm === "evm" && kind === "embedded");
+export function getEvmRollup({ rollups }: Genesis, name: string, path: string, mayBeExternal = false): Rollup {
+  const candidates = rollups.filter(({ evmChainId, kind }) => evmChainId && (mayBeExternal || kind === "embedded"));
   const found = candidates.find((rollup) => rollup.name === name);
-  c.check(found, path, `an embedded EVM rollup (${candidates.map((rollup) => rollup.name).join(", ")})`);
+  const expected = mayBeExternal ? "an Ethereum rollup" : "an embedded EVM rollup";
+  c.check(found, path, `${expected} (${candidates.map((rollup) => rollup.name).join(", ")})`);
   return found;
 }
 
 const word = (value: bigint | number | Hex) => (typeof value === "string" ? pad(value) : toHex(value, { size: 32 }));
 
 /** Returns the hash that every leg signs, which makes the leg invalid outside this bundle and this network (A30). */
-export function evmBinding(networkId: Hex, { validUntil, conditions }: EvmBody, legs: BoundFields[]): Hex {
+export function evmBinding(networkId: Hex, { validUntil, conditions }: EvmBody, legs: BoundFields[], others = zeroHash as Hex): Hex {
   const words = conditions.flatMap(({ chainId, kind, value, address, slot }) =>
     [chainId, kind, value, address, slot].map(word),
   );
-  const extra = conditions.length > 0 ? keccak256(concat(words)) : zeroHash;
+  const extra = conditions.length > 0 ? keccak256(concat(words)) : others;
   const bound = legs.map((leg) => ({
     ...leg,
     to: leg.to ?? "0x",
@@ -117,7 +118,19 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle): Promis
     return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };
   });
 
-  const accessList = [{ address: MARKER, storageKeys: [evmBinding(genesis.chainId, fields, legs)] }] as const;
+  const signed = await signLegs(legs, evmBinding(genesis.chainId, fields, legs));
+  const hashes = signed.map((transaction) => keccak256(transaction));
+  return {
+    id: keccak256(concat(hashes)),
+    kind: ItemKind.EVM_BUNDLE,
+    legs: legs.map(({ namespace }, i) => ({ rollup: namespace, digest: hashes[i]! })),
+    item: encodeItem(ItemKind.EVM_BUNDLE, body, transactions.write(signed, "bundle.legs")),
+  };
+}
+
+/** Returns the raw transactions of the legs, each with the marker of a binding. */
+export async function signLegs(legs: (Omit<EvmLeg, "nonce"> & BoundFields)[], binding: Hex): Promise<Hex[]> {
+  const accessList = [{ address: MARKER, storageKeys: [binding] }] as const;
   const signed: Hex[] = [];
   for (const { account, chainId, nonce, gas, to, data, value, maxFeePerGas, maxPriorityFeePerGas = 0n } of legs) {
     signed.push(
@@ -135,11 +148,5 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle): Promis
       }),
     );
   }
-  const hashes = signed.map((transaction) => keccak256(transaction));
-  return {
-    id: keccak256(concat(hashes)),
-    kind: ItemKind.EVM_BUNDLE,
-    legs: legs.map(({ namespace }, i) => ({ rollup: namespace, digest: hashes[i]! })),
-    item: encodeItem(ItemKind.EVM_BUNDLE, body, transactions.write(signed, "bundle.legs")),
-  };
+  return signed;
 }

@@ -11,3 +11,4 @@ export { decodeGenesis, type Genesis, type Rollup } from "./genesis.js";
 export type { ItemIdentity, SignedBundle } from "./item.js";
 export { LightClient, type LightClientOptions } from "./light.js";
 export { verifyReceipt, verifyState, type ProvenState, type Receipt, type StateQuery } from "./proofs.js";
+export { buildWrapper, type Message, type WrappedLeg, type WrapperRequest } from "./wrapper.js";

@@ -1,7 +1,7 @@
 /** Needs RPC, the URL of a devnet with the rollups that tests/integration/applications/test_typescript_client.py names. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createPublicClient, http, parseEther, toHex, zeroHash, type Hex } from "viem";
+import { createPublicClient, encodeFunctionData, http, parseAbi, parseEther, toHex, zeroHash, type Hex } from "viem";
 import { privateKeyToAccount } from "viem/accounts";
 import {
   balanceKey,
@@ -173,4 +173,18 @@ test("a false EVM condition aborts the bundle", async () => {
   const conditions = [{ rollup: "evm-b", kind: "blockNumberMax", value: 0n } as const];
   const receipt = await sendEvm({ legs: [{ rollup: "evm-a", account, to: account.address }], conditions });
   assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:evm-b:CONDITION@conditions[0]"]);
+});
+
+test("a mixed bundle carries a message from an embedded to an external EVM rollup beside a payment", async () => {
+  const abi = parseAbi(["function send(uint256, address, bytes32, bytes)", "function take(uint256, address, bytes32)"]);
+  const chainId = (name: string) => genesis.rollups.find((rollup) => rollup.name === name)!.evmChainId;
+  const call = { account, to: "0x000000000000000000000000000000000000b0d2" } as const;
+  const [owner, payee] = [account.address, newAddress()];
+  const send = encodeFunctionData({ abi, functionName: "send", args: [chainId("outer"), owner, zeroHash, "0x07"] });
+  const take = encodeFunctionData({ abi, functionName: "take", args: [chainId("evm-a"), owner, zeroHash] });
+  const legs = [{ ...call, rollup: "evm-a", data: send }, pay("alpha", payee, 3n), { ...call, rollup: "outer", data: take }];
+  const wrapper = await client.prepareWrapper({ payer: alice.address, legs });
+  const receipt = await client.sendAndWait(await signBundle(wrapper, [alice]));
+  assert.equal(receipt.status, "committed");
+  assert.equal(await goldAfter(receipt, "alpha", payee), 3n);
 });

@@ -24,7 +24,7 @@ export function drawBlocks(chain, width) {
     const y = rows.get(name);
     return [
       label(y - 1, name),
-      svg("text", { class: "sublabel", x: 0, y: y + 12 }, chainId ? `EVM ${chainId}` : kind),
+      svg("text", { class: "sublabel", x: 0, y: y + 12 }, chainId ? `${kind === "external" ? "ext. " : ""}EVM ${chainId}` : kind),
       svg("line", { class: "rail", x1: LABEL_WIDTH, x2: width, y1: y, y2: y }),
     ];
   });

@@ -2,7 +2,6 @@
 
 import { drawBlocks, drawSparkline, drawVotes } from "./diagrams.js";
 import { code, formatNumber, hashLink, heightLink, html, note, render, searchUrl, statusLabel, table } from "./dom.js";
-import { listChains } from "./evm.js";
 import { reasonLabel } from "./reasons.js";
 
 const SLOW_SECONDS = 5;
@@ -30,11 +29,11 @@ export function renderOverview(chain, error) {
 }
 
 function renderEndpoints({ status, nodeUrl }) {
-  const rows = listChains(status).map(({ name, evm_chain_id: chainId }) => [
+  const rows = status.rollups.filter((each) => each.evm_chain_id).map(({ name, kind, evm_chain_id: chainId }) => [
     html("span", { class: "name" }, name),
     chainId,
     nodeUrl && html("code", { class: "url" }, new URL(`evm/${name}`, nodeUrl).href),
-    html("a", { href: searchUrl(`${name} latest`) }, "Latest block"),
+    kind === "external" ? "Run by executors" : html("a", { href: searchUrl(`${name} latest`) }, "Latest block"),
   ]);
   document.getElementById("endpoints-section").hidden = !rows.length;
   render("endpoints", table(["Rollup", "Chain id", "RPC URL", ""], rows));

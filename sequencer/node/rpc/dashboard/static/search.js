@@ -67,7 +67,9 @@ async function findHash(chain, chains, hash) {
   const height = chain.heightsByDigest.get(hash);
   if (height) return describeBlock(chain, height);
   // This method also finds a bundle by the hash of a leg or of a system transaction.
-  const report = chains.length ? await call("seq_getRawBundle", [hash]) : null;
+  const report = (chain.status ?? { rollups: chains }).rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
+  // A wrapper is shown like any other bundle, with the verdict on each leg.
+  if (report?.wrapperId) return describeTransaction(chains, await call("seq_getBundleReceipt", { id: report.wrapperId }), null);
   const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
   const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
   if (receipt.status !== "unknown" && !isSystem) return describeTransaction(chains, receipt, report);

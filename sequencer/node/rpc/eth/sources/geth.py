@@ -52,6 +52,8 @@ MAX_CONCURRENT_READS = 4
 """Reads must leave the client and its connections free for verdicts and blocks."""
 BASE_FEE_SECONDS = 0.25
 """How long a base fee is reused. The client seals at most one block per second."""
+START_SECONDS, START_POLL_SECONDS = 30.0, 0.1
+"""For this long after the node has started, a call waits for a client that is not listening yet."""
 _HEAD_TAGS = ("pending", "safe", "finalized")
 _INDEXING = "transaction indexing is in progress"
 
@@ -84,20 +86,24 @@ class GethSource(ForwardedSource):
         self._node, self._client, self._pool, self._limits = node, client, pool, limits
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
         self._base_fee, self._base_fee_expiry = 0, 0.0
+        self._started_by = trio.current_time() + START_SECONDS
 
     async def call(self, method: str, params: list[Any]) -> Any:
         if self._node.get_executed_state().is_frozen(self.rollup.id):
             raise UnavailableError(f"{self.rollup.name} is frozen on this executor; seq_status tells why (A12)")
-        try:
-            with without_cpu_waits():
-                async with self._slots:
-                    return await self._client(method, params)
-        except UnreachableError:
-            raise UnavailableError("the execution client does not respond; retry later") from None
-        except ResponseError as error:
-            if error.message == _INDEXING:  # geth says this of an unknown hash until it has indexed its first block.
-                return None
-            raise convert_error(error) from None
+        while True:
+            try:
+                with without_cpu_waits():
+                    async with self._slots:
+                        return await self._client(method, params)
+            except UnreachableError as error:
+                if error.check != "connect" or trio.current_time() > self._started_by:
+                    raise UnavailableError("the execution client does not respond; retry later") from None
+            except ResponseError as error:
+                if error.message == _INDEXING:  # geth says this of an unknown hash until it has indexed a block.
+                    return None
+                raise convert_error(error) from None
+            await trio.sleep(START_POLL_SECONDS)
 
     async def read(self, method: str, params: list[Any]) -> Any:
         """Answer one of `READ_METHODS` for a user."""

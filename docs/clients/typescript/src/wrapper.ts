@@ -1,0 +1,83 @@
+/** Builds wrappers, the bundles that carry Ethereum transactions beside a payer and other legs (specs/wrappers.md). */
+import { bytesToHex, decodeAbiParameters, parseAbiParameters, size, toEventSelector, zeroHash, type Hex } from "viem";
+import { buildBundle, operation, type BundleRequest, type LegRequest } from "./builder.js";
+import { legDigest, type Bundle } from "./bundle.js";
+import * as c from "./codec.js";
+import { hash } from "./crypto.js";
+import { evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
+import type { Genesis } from "./genesis.js";
+
+const MAILBOX = "0x000000000000000000000000000000000000b0d2";
+const SENT = toEventSelector("Sent(bytes32,bytes,address,uint256,address,bytes32)");
+const SENT_DATA = parseAbiParameters("bytes, address, uint256, address, bytes32");
+
+const message = c.struct({
+  sender: c.bytes(20),
+  chainId: c.u64,
+  receiver: c.bytes(20),
+  topic: c.digest,
+  payload: c.bytes(0, 4096),
+});
+export type Message = c.Decoded<typeof message>;
+const otherLegs = c.list(c.struct({ index: c.u8, digest: c.digest }));
+
+export interface WrappedLeg extends EvmLeg {
+  /** What the transaction sends through the mailbox. The bundle aborts if it sends anything else. */
+  messages?: Message[];
+}
+
+export interface WrapperRequest extends Omit<BundleRequest, "legs"> {
+  /** Transactions on any Ethereum rollups, and legs on other rollups. */
+  legs: (WrappedLeg | LegRequest)[];
+  /** The last block timestamp, in seconds, at which the transactions may execute. */
+  deadline: bigint;
+}
+
+export const isTransaction = <T extends object>(leg: T | LegRequest): leg is T => "account" in leg;
+
+/** Returns the messages among the logs of a simulated leg. */
+export function readMessages(logs: { address: Hex; topics: Hex[]; data: Hex }[]): Message[] {
+  return logs
+    .filter(({ address, topics }) => address === MAILBOX && topics[0] === SENT)
+    .map(({ data }) => decodeAbiParameters(SENT_DATA, data))
+    .map(([payload, sender, chainId, receiver, topic]) => ({ sender, chainId, receiver, topic, payload }));
+}
+
+/** Signs the transactions offline, and returns the wrapper for `signBundle`. */
+export async function buildWrapper(genesis: Genesis, request: WrapperRequest): Promise<Bundle> {
+  const { payer, deadline } = request;
+  const placeholders = request.legs.map((leg) => (isTransaction<WrappedLeg>(leg) ? { rollup: leg.rollup, access: [] } : leg));
+  const bundle = buildBundle(genesis, { ...request, legs: placeholders });
+  const transactions = request.legs.flatMap((leg, index) => {
+    if (!isTransaction<WrappedLeg>(leg)) return [];
+    const target = getEvmRollup(genesis, leg.rollup, `bundle.legs[${index}].rollup`, true);
+    return [{ ...leg, index, target, chainId: target.evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) }];
+  });
+  const others = bundle.legs
+    .map((leg, index) => ({ index, digest: legDigest(leg) }))
+    .filter(({ index }) => !isTransaction(request.legs[index]!));
+  const extra = others.length > 0 ? hash("OTHER_LEGS", c.serialize(otherLegs, others, "bundle.legs")) : zeroHash;
+  const binding = evmBinding(genesis.chainId, { validUntil: deadline, conditions: [] }, transactions, extra);
+  const signed = await signLegs(transactions, binding);
+
+  const deliveries = new Map<bigint, bigint>();
+  for (const [i, { index, target, chainId, gas, messages = [] }] of transactions.entries()) {
+    // An execution client receives each message in a transaction of its own, for which the next leg declares the gas.
+    const declared = gas + (target.vm === "client" ? (deliveries.get(chainId) ?? 0n) : 0n);
+    deliveries.delete(chainId);
+    for (const { chainId: destination, payload } of messages) {
+      const cost = 70_000n + 25_000n * BigInt(Math.ceil(size(payload) / 32));
+      deliveries.set(destination, (deliveries.get(destination) ?? 0n) + cost);
+    }
+    const path = `bundle.legs[${index}].messages`;
+    bundle.legs[index] = {
+      rollup: target.id,
+      signer: payer,
+      conditions: [{ kind: "timeWindow", lowMs: 0n, highMs: 1000n * deadline + 999n }],
+      operations: [operation("transact", declared)],
+      access: target.kind === "embedded" ? [] : null,
+      entries: [signed[i]!, ...messages.map((each) => bytesToHex(c.serialize(message, each, path)))],
+    };
+  }
+  return bundle;
+}

@@ -1,0 +1,75 @@
+"""The gateway's pool keeps a plain transaction until it has run, and the geth source caps what users can ask (A39)."""
+
+from __future__ import annotations
+
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from sequencer.api.errors import RpcError
+from sequencer.api.results import BundleStatus
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.eth.gateway import transactions
+from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool
+from sequencer.node.rpc.eth.sources.geth import GethSource
+from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
+
+RICH = Account(0, 10**18)
+
+
+def add(pool: TransactionPool, nonce: int, fee: int = 10, gas: int = 21_000) -> Transaction:
+    unsigned = Transaction(chain_id=1, nonce=nonce, gas=gas, to=bytes(20), max_fee_per_gas=fee)
+    pool.add(signed := sign_transaction(unsigned, bytes([1]) * 32), RICH, 1, 0)
+    return signed
+
+
+def take(pool: TransactionPool, is_committed: bool, now: float = 0, base_fee: int = 1) -> list[int]:
+    pool.settle(entries := pool.take(base_fee, lambda _: True), is_committed, now)
+    return [each.transaction.nonce for each in entries]
+
+
+def test_A39_transactions_of_a_dropped_wrapper_are_wrapped_again_in_order() -> None:
+    pool = TransactionPool()
+    for nonce in (2, 0, 4, 1):
+        add(pool, nonce, gas=3_000_000)
+    assert take(pool, False, base_fee=11) == []
+    assert [take(pool, False), take(pool, True), take(pool, True), take(pool, True)] == [[0, 1], [0, 1], [2], []]
+
+
+def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:
+    pool = TransactionPool()
+    signed = add(pool, 0)
+    for attempt in range(MAX_ATTEMPTS):
+        assert take(pool, True, attempt * SKIP_SECONDS) == [0]
+        pool.update(signed.sender, 0, 1, (attempt + 1) * SKIP_SECONDS)
+    assert (pool.entries, pool.dropped) == ({}, {signed.hash: BundleStatus.INADMISSIBLE})
+
+
+def test_A39_only_an_unwrapped_transaction_can_be_replaced() -> None:
+    pool = TransactionPool()
+    add(pool, 0)
+    add(pool, 0, fee=11)
+    assert take(pool, True) == [0]
+    with pytest.raises(RpcError, match="replacement transaction underpriced"):
+        add(pool, 0, fee=100)
+
+
+def test_A39_transactions_after_a_gap_cannot_fill_the_pool(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transactions, "MAX_TRANSACTIONS", 4)
+    pool = TransactionPool()
+    add(pool, 5)
+    with pytest.raises(RpcError, match="txpool is full"):
+        add(pool, 6)
+    add(pool, 0)
+
+
+async def test_A39_call_on_an_execution_client_cannot_raise_its_gas_limit() -> None:
+    async def echo(method: str, params: list[Any]) -> list[Any]:
+        return params
+
+    node = Mock()
+    node.get_executed_state().is_frozen.return_value = False
+    source = GethSource(node, Mock(), echo, Mock(), RpcLimits(max_call_gas=16))
+    assert await source.read("eth_call", [{"gas": "0xff", "Gas": "0xff"}, "pending"]) == [{"gas": "0x10"}, "latest"]
