@@ -200,8 +200,11 @@ async def open_next_block(
 ) -> CallState:
     """Return the start of the block that would be sealed now, or that follows an older block by one second."""
     runner = chain.backend.make_runner()
-    tree = chain.backend.get_latest_state(chain.rollup.id)
-    environment = chain.make_vm(tree).get_environment(runner.block if chain.rollup.executors else runner.evm_block)
+    if chain.rollup.executors:
+        vm, next_block = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id)), runner.block
+    else:
+        vm, next_block = runner.vms[chain.rollup.id], runner.evm_block
+    tree, environment = vm.snapshot(), vm.get_environment(next_block)
     peers: PeerStates = {key: runner.vms[peer.rollup.id].snapshot() for key, peer in chain.peers.items()}
     if block not in _PRESENT:
         parent = layout.read_head(tree := await chain.get_state(block))
