@@ -136,7 +136,7 @@ class EntriesParams(StrictStruct, frozen=True):
 
 
 class RollupStateParams(StrictStruct, frozen=True):
-    """Selects the newest snapshot at or below `height`, or else the oldest, and a part of the encoded state."""
+    """Selects the state at `height`, or else that of a snapshot near it, and a part of its encoding."""
 
     height: U64
     offset: U64 | None = None

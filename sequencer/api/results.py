@@ -425,7 +425,7 @@ class EntriesResponse(Struct, frozen=True):
 
 
 class RollupStateResponse(Struct, frozen=True):
-    """An executor's signed state root at the height of one of its snapshots, and a part of that state (A49)."""
+    """An executor's signed state root at one height, and a part of that state (A49)."""
 
     height: U64
     root: Hex32

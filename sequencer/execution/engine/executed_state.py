@@ -156,6 +156,13 @@ class ExecutedState:
         """Return a rollup's latest state, which excludes the effects of pending items."""
         return self._latest.get_state(rollup)
 
+    def find_state(self, rollup: RollupId, height: Height) -> StateTree | None:
+        """Return a rollup's state after a height, or None if this node does not hold it."""
+        try:
+            return self._history.get(height).states.get(rollup) if height <= self.height else None
+        except HeightNotRetainedError:
+            return None
+
     def find_evm_state(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Return an embedded EVM rollup's state after a height, or None if it is not retained."""
         try:

@@ -175,8 +175,13 @@ def extract_external_state(snapshot: bytes, rollup: RollupId) -> tuple[Digest, b
     return None
 
 
+def encode_state(state: StateTree) -> bytes:
+    """Return a tree's entries as a snapshot holds them."""
+    return b"".join(_dump_chunks(state.iterate_encoded_entries()))
+
+
 def decode_state(data: bytes) -> StateTree:
-    """Build a tree from entries that `extract_external_state` has returned, or raise `DecodeError`."""
+    """Build a tree from the result of `encode_state` or `extract_external_state`, or raise `DecodeError`."""
     return _load_state(decode(b"\x91" + data, _WireState, "state").entries, "state")
 
 

@@ -11,7 +11,7 @@ import trio
 from structlog.typing import FilteringBoundLogger
 
 from sequencer.api.methods import GET_ROLLUP_STATE, RollupStateParams
-from sequencer.execution.engine.snapshot import extract_external_state
+from sequencer.execution.engine.snapshot import encode_state, extract_external_state
 from sequencer.execution.engine.snapshot_verification import read_rollup_state
 from sequencer.node.home.config import ExecutionConfig
 from sequencer.node.runtime.driver import run_abandonable
@@ -22,7 +22,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.replica.config import ExecutorIdentity
+from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import Endpoint
 
@@ -38,14 +38,25 @@ _PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has ch
 
 
 class StateServer:
-    """Offers the rollup's state from this executor's snapshots. Its methods read the disk."""
+    """Offers the rollup's state from this executor's memory or snapshots. Its methods block."""
 
     def __init__(self, chain_id: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
         self._chain_id, self._identity, self._store = chain_id, identity, store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(self._read)
+        self._latest: tuple[StateOffer, bytes] | None = None
+        """The last state that came from memory. Its download may take longer than the engine retains it."""
 
-    def get(self, height: Height) -> tuple[StateOffer, bytes] | None:
-        """Return the state of the newest snapshot up to a height, or else of the oldest. A frozen rollup has none."""
+    def get(self, height: Height, retained: StateTree | None) -> tuple[StateOffer, bytes] | None:
+        """Return the state at a height if the engine has `retained` it, or else that of a snapshot near the height.
+
+        Nodes with other storage settings take their snapshots at other heights. A frozen rollup has no state.
+        """
+        if (latest := self._latest) is not None and latest[0].height == height:
+            return latest
+        if retained is not None and height not in self._store.snapshot_heights:
+            offer = StateOffer.sign(self._chain_id, self._identity.rollup, height, retained.root, self._identity.signer)
+            self._latest = latest = offer, encode_state(retained)
+            return latest
         if not (heights := self._store.snapshot_heights):
             return None
         return self._load(max((each for each in heights if each <= height), default=heights[0]))

@@ -103,7 +103,7 @@ class RpcBackend(Protocol):
         """Return a key's value after a recent or archived height, or raise `HeightNotRetainedError`."""
 
     async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
-        """Return the encoded state of the rollup that this node executes, from a snapshot near a height (A49)."""
+        """Return the encoded state of the rollup that this node executes, at or near a height (A49)."""
 
     async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
         """Return a page of the encoded blocks of this executor's client, in descending order from `last` (A37)."""

@@ -67,6 +67,7 @@ if TYPE_CHECKING:
     from sequencer.protocol.primitives import Address, Digest, Epoch, Height, RollupId
     from sequencer.protocol.results.claims import EpochClaims
     from sequencer.protocol.results.executed import ExecutedBlock
+    from sequencer.protocol.state.state_tree import StateTree
     from sequencer.replica.replica import Replica
 
 READ_THREADS = 2
@@ -101,7 +102,7 @@ class NodeBackend:
         get_peer_name: Callable[[int], str] = str,
         l1_reader: L1Reader | None = None,
         archive: Archive | None = None,
-        offer_state: Callable[[Height], tuple[StateOffer, bytes] | None] | None = None,
+        offer_state: Callable[[Height, StateTree | None], tuple[StateOffer, bytes] | None] | None = None,
         read_client_blocks: Callable[[int, int], list[bytes]] = lambda first, last: [],
     ) -> None:
         self._offer_state, self._read_client_blocks = offer_state, read_client_blocks
@@ -304,7 +305,9 @@ class NodeBackend:
         return StateReading(height, state.resolved_height, await self._read(state.get, key))
 
     async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
-        return None if self._offer_state is None else await self._read(self._offer_state, height)
+        if self._offer_state is None or self._executes is None:
+            return None
+        return await self._read(self._offer_state, height, self._replica.engine.find_state(self._executes, height))
 
     async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
         return await self._read(self._read_client_blocks, first, last)

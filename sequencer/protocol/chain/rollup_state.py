@@ -2,7 +2,7 @@
 
 A snapshot from validators omits the external rollups. The executor keeps its own state if the rollup has not changed
 since, and otherwise downloads it from another executor. An *offer* is an executor's signed statement of the state root
-at the height of one of its snapshots.
+at one height.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ KEY, RECIPIENT = derive_key(0), b"\x77" * 20
 MAX_ATTEMPTS = 200
 OPTIONS = (
     *("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "2", "--param", "idle_ms=100"),
-    *("--retain", "60", "--param", "snapshot_interval_heights=20", "--set", "storage.retain_empty_heights=0"),
+    *("--retain", "60", "--set", "storage.retain_empty_heights=0"),
 )
 
 
@@ -84,7 +84,7 @@ def pay_ether(url: str) -> int:
     """Send one wei through an executor, and return the recipient's balance."""
     with SyncEvmClient(url) as evm:
         evm.transact(Call("chain", RECIPIENT, key=KEY, value=1))
-        return evm.get_balance("chain", RECIPIENT)
+        return int(evm.get_balance("chain", RECIPIENT))
 
 
 def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Path) -> None:

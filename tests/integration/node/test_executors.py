@@ -178,14 +178,14 @@ async def test_status_reports_which_rollups_a_node_executes(nursery: trio.Nurser
 
 async def wait_until_pruned(cluster: NodeCluster, height: int) -> None:
     with trio.fail_after(60):
-        while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:  # noqa: ASYNC110
-            await trio.sleep(0.05)
+        while (await get_status(cluster, "val0"))["oldest_height"] <= height + 1:
+            await trio.lowlevel.checkpoint()
 
 
 async def wait_for_problem(cluster: NodeCluster, name: str, text: str) -> None:
     with trio.fail_after(60):
-        while text not in ((await get_status(cluster, name))["sync_state"] or ""):  # noqa: ASYNC110
-            await trio.sleep(0.05)
+        while text not in ((await get_status(cluster, name))["sync_state"] or ""):
+            await trio.lowlevel.checkpoint()
 
 
 async def restart_with_peers(cluster: NodeCluster, name: str, *peers: str) -> None:
@@ -219,6 +219,9 @@ async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_ag
 ) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",), retain_heights=20, rollups=ROLLUPS)
     late, *others = cluster.executor_names
+    if is_empty:  # They then have no snapshot at the height of the validator's.
+        for name in others:
+            change_setting(cluster.get_home(name), "storage.retain_heights", "10000")
     await cluster.start("val0", *others, *([] if is_empty else [late]))
     assert (await send(cluster, "kv/before")).status is Status.COMMIT
     if not is_empty:
