@@ -51,7 +51,7 @@ _AGREEMENT = (
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
         seed=2,
     ),
-    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B"), seed=1),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
@@ -101,7 +101,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=6),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
     Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
@@ -145,7 +145,7 @@ _DATA = (
             Edit("$_ + len($CHAIN)", "max($CHAIN, default=0)"),
         ),
         scenario=scenarios.gap_below_tip,
-        seed=2,
+        seed=4,
     ),
     Mutant(
         "have_choice_not_restored",
@@ -272,7 +272,7 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=6),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=18),
 )
 
 _EXECUTION = (
@@ -326,7 +326,7 @@ _ATOMICITY = (
     Mutant(
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=2),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
@@ -384,7 +384,7 @@ _RESERVES = (
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
-    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=0),
+    Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
@@ -454,7 +454,7 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=1),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
