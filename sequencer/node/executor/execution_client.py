@@ -83,10 +83,12 @@ class ExecutionClient:
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Run until cancelled. Raise `StoreError` if a block cannot be stored."""
         delay, reported = 0.0, ""
+        probe_seconds = math.inf  # The first call opens the client, and comes only once the rollup has started.
         while True:
             call: ExecutionCall | None = None
-            with trio.move_on_after(PROBE_SECONDS):
+            with trio.move_on_after(probe_seconds):
                 call = await self._calls.receive()
+            probe_seconds = PROBE_SECONDS
             if isinstance(call, OpenClient):
                 await trio.sleep(delay)
             result = await self.perform(call)

@@ -77,7 +77,7 @@ class RpcApplication:
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
         self._ethereum = ethereum
-        handlers = dict(HANDLERS) | (ethereum.handlers if ethereum and ethereum.rollups else {})
+        handlers = dict(HANDLERS) | (ethereum.handlers if ethereum else {})  # A rollup may be registered later.
         self._routes: dict[str, dict[str, RouteHandler]] = {
             "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),

@@ -97,6 +97,10 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     balances = [await evm.request("left", "eth_getBalance", RECIPIENT, hex(number)) for number in range(13)]
     assert balances == list(map(hex, range(13)))
     assert await evm.request("left", "trace_transaction", items[3].id)
+    with monkeypatch.context() as patch:
+        patch.setattr("sequencer.node.rpc.eth.gateway.payer.compute_max_fee", lambda *_: 2**64)
+        with pytest.raises(ResponseError, match=r"UNFUNDED.*sequencer account pay"):  # It must not wait in silence.
+            await evm.submit(await evm.sign_transaction(Call("left", RECIPIENT, key=OTHER_KEY)))
     courier = Transaction(chain_id=evm.get_rollup("left").chain_id, gas=21_000, to=RECIPIENT, max_fee_per_gas=10**10)
     with pytest.raises(ResponseError, match="courier"):
         await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)

@@ -28,6 +28,7 @@ from sequencer.protocol.light import VerifiedAbsence, VerifiedCertificate, Verif
 from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
 from sequencer.testing.devnet.continuation import Continuation, generate_continuation
 from tests.support.node_cluster import NodeCluster
 
@@ -74,6 +75,18 @@ async def test_A50_client_refuses_a_directory_that_is_not_the_proven_one(
                 await deceived.sync_rollups()
             assert caught.value.check == "directory.hash"
             assert deceived.genesis.rollups == cluster.genesis.rollups
+    await cluster.kill()
+
+
+async def test_A50_bundle_methods_are_served_before_an_ethereum_rollup_registers(
+    tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha")
+    await cluster.start()
+    async with cluster.nodes["val0"].client as client:
+        assert await client.call("seq_getRawBundle", [bytes(32)]) is None
+        with pytest.raises(ResponseError, match="this network has none"):
+            await client.call("seq_sendRawBundle", [{"txs": ["0x01"], "validUntil": "0x1"}])
     await cluster.kill()
 
 

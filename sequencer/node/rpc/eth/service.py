@@ -170,7 +170,8 @@ class EthereumService:
         for rollup in self.rollups:
             if not rollup.executors and isinstance(source := self._get_endpoint(rollup).source, LocalSource):
                 return source.chain
-        known = ", ".join(hex(rollup.chain_id) for rollup in self.rollups)
+        if not (known := ", ".join(hex(rollup.chain_id) for rollup in self.rollups)):
+            raise DecodeError("$.bundle.txs", "need an Ethereum rollup, and this network has none; register one")
         raise DecodeError("$.bundle.txs", f"must be well-formed transactions for the chain ids {known}")
 
     async def _get_network_id(self, params: NoParams) -> Digest:

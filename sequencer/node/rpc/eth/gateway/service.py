@@ -94,6 +94,7 @@ class Gateway:
             raise make_error(f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {transaction.gas})")
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)
+        self._payer.check_funds((make_plain_leg(self.rollup.id, [transaction], self._payer.address),), PLAIN_CHANNEL)
         base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()
