@@ -257,11 +257,11 @@ async def pay_on_client(cluster: NodeCluster, nonce: int, *executors: str) -> No
         with trio.fail_after(120):
             for name in executors:
                 path = cluster.get_home(name) / PAYLOADS_FILE
-                while signed.raw not in b"".join(read_page(path, 1, nonce + 1)):  # noqa: ASYNC110
-                    await trio.sleep(0.05)
+                while signed.raw not in b"".join(read_page(path, 1, nonce + 1)):
+                    await cluster.get_height(name)  # This fails if the executor has stopped.
             height = await cluster.get_height("val0")
-            while int(await read(cluster, "val0", "system", f"certified/{rollup.id}") or 0) < height:  # noqa: ASYNC110
-                await trio.sleep(0.05)
+            while int(await read(cluster, "val0", "system", f"certified/{rollup.id}") or 0) < height:
+                await trio.lowlevel.checkpoint()
 
 
 @needs_geth
