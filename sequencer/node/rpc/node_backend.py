@@ -305,9 +305,9 @@ class NodeBackend:
         return StateReading(height, state.resolved_height, await self._read(state.get, key))
 
     async def get_rollup_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
-        if self._offer_state is None or self._executes is None:
+        if self._offer_state is None or (executor := self._replica.config.executor) is None:
             return None
-        return await self._read(self._offer_state, height, self._replica.engine.find_state(self._executes, height))
+        return await self._read(self._offer_state, height, self._replica.engine.find_state(executor.rollup, height))
 
     async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
         return await self._read(self._read_client_blocks, first, last)
