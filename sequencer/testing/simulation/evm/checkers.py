@@ -11,6 +11,7 @@ from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET, BudgetId
+from sequencer.protocol.items.inbox import INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -118,6 +119,8 @@ class EvmChecker(Observer):
                 problem = "a committed item lacks" if is_committed else "an aborted item has left"
                 self._history.report_shared("A32", self._height, f"{problem} its marker on rollup {rollup}")
         supply = (len(FUNDED_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
+        if self._history.genesis.l1 is not None and not engine.get_system_value(INBOX_COUNT_KEY):
+            supply = 0  # An idle rollup can seal a block before the first deposits arrive.
         for rollup, burned in self._burned.items():
             state = engine.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
