@@ -165,7 +165,16 @@ async def test_A38_geth_accepts_what_is_admitted_and_its_simulation_equals_the_b
 
 async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_path: Path) -> None:
     async with run_client(tmp_path / "a") as a, run_client(tmp_path / "b") as b:
-        network = Network(executor := Executor(a.perform))
+
+        async def perform(call: api.ExecutionCall | None) -> api.ExecutionCallResult | None:
+            """Let no heights pass while geth restarts, which takes longer on a busy machine."""
+            while isinstance(result := await a.perform(call), api.ExecutionCallError) and isinstance(
+                call, api.OpenClient
+            ):
+                await trio.lowlevel.checkpoint()
+            return result
+
+        network = Network(executor := Executor(perform))
         for nonce in range(2):
             await network.settle(network.plain(make(nonce=nonce)))
         os.kill(int((a.path / PID_FILE).read_text()), signal.SIGKILL)

@@ -45,7 +45,7 @@ def test_H10_stored_plaintext_that_is_not_the_executed_item_fails_the_integrity_
         assert not matches_commitment(replace(executed, plaintexts=altered))
 
 
-@pytest.mark.parametrize("content", [None, "3\n"])
+@pytest.mark.parametrize("content", [None, "2\n"])
 def test_store_of_another_version_is_refused_and_left_unchanged(tmp_path: Path, content: str | None) -> None:
     home = make_home(tmp_path)
     with closing(open_store(home)) as store:
