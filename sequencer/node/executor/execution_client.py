@@ -173,6 +173,9 @@ class ExecutionClient:
         number = int(latest["number"], 16)
         if await trio.to_thread.run_sync(self._store.list_hashes, number, number) != [read_hex(latest["hash"], "hash")]:
             raise LocalError(f"geth's block {number} is not one that this executor has stored; {_INITIALIZE}")
+        # A crash can rewind geth's state below blocks that it still lists. It ignores a request to move to such a block
+        # until one update of the fork choice has succeeded.
+        await self._set_head(latest["hash"])
         for missing in range(number + 1, last + 1):
             await self._import(await trio.to_thread.run_sync(self._store.get, missing))
         self._log.info("execution_client_opened", block=last, imported=last - number)
@@ -240,12 +243,15 @@ class ExecutionClient:
             raise UnreachableError("geth has built another block than it was asked to")
         return payload
 
+    async def _set_head(self, block_hash: str) -> Any:
+        heads = dict.fromkeys(("headBlockHash", "safeBlockHash", "finalizedBlockHash"), block_hash)
+        return (await self._geth.engine.call("engine_forkchoiceUpdatedV3", [heads, None]))["payloadStatus"]
+
     async def _import(self, payload: Payload) -> None:
         block = payload.to_json()
         status = await self._geth.engine.call("engine_newPayloadV3", [block, [], ZERO_HASH])
         if status["status"] == "VALID":
-            heads = dict.fromkeys(("headBlockHash", "safeBlockHash", "finalizedBlockHash"), block["blockHash"])
-            status = (await self._geth.engine.call("engine_forkchoiceUpdatedV3", [heads, None]))["payloadStatus"]
+            status = await self._set_head(block["blockHash"])
         if status["status"] != "VALID":
             problem = f"{status['status']} {status.get('validationError') or ''}".strip()
             raise UnreachableError(f"geth did not import block {payload.number}: {problem}")
