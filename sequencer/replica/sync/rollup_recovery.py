@@ -44,8 +44,7 @@ class RollupRecovery:
         changed = restored.get_system_value(make_changed_key(rollup.id))
         first_height = changed if isinstance(changed, int) else 0
         if rollup.has_execution_client:
-            is_pending = any(each.rollup == rollup.id for item in self._snapshot.pending for each in item.participants)
-            if own_height < first_height or is_pending or not is_at_rest(state):
+            if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height
         elif rollup.plugin is not None and config.vms[rollup.vm].make_factory is not None:
             first_height = restored.height  # Such a VM can write at the end of any block.
