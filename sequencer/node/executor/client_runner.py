@@ -78,19 +78,17 @@ async def run_client(
     genesis, settings = make_client_genesis(home.genesis, rollup), home.config.executor
     with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_genesis_hash(genesis))) as store:
         async with Geth(get_block_gas_limit(rollup)) as geth, trio.open_nursery() as nursery:
+            process = None
             if settings.rpc_url:
                 await geth.connect(settings.rpc_url, settings.engine_url, _read_secret(home))
-
-            async def start() -> None:
-                if not settings.rpc_url:
-                    await process.start()
+            else:
+                process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
 
             async def download(number: int, block_hash: Digest) -> None:
                 sources = {url: partial(_request_page, url, geth.gas_limit) for url in settings.peers}
                 await download_payloads(store, sources, number, block_hash)
 
-            process = GethProcess(nursery, home.path / GETH_DIRECTORY, genesis, geth)
-            client = ExecutionClient(geth, rollup.chain_id, store, start, download, log)
+            client = ExecutionClient(geth, rollup.chain_id, store, process, download, log)
             driver.call_client = client.submit
             nursery.start_soon(client.run, driver.event_queue.put_nowait)
             yield RunningClient(geth, store)

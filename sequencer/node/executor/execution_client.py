@@ -20,6 +20,7 @@ from sequencer.node.executor.geth import (
     format_call,
     read_result,
 )
+from sequencer.node.executor.geth_process import GethProcess
 from sequencer.node.executor.payloads import Payload, PayloadStore
 from sequencer.protocol.errors import LocalError, SequencerError, StoreError
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -66,13 +67,13 @@ class ExecutionClient:
         geth: Geth,
         chain_id: int,
         store: PayloadStore,
-        start: Callable[[], Awaitable[None]],
+        process: GethProcess | None,
         download: Downloader,
         log: FilteringBoundLogger,
     ) -> None:
-        """`start` connects `geth` to a running process unless that is done."""
+        """`process` is None if the operator runs geth, in which case `geth` must be connected."""
         self._geth, self._chain_id, self._store, self._log = geth, chain_id, store, log
-        self._start, self._download = start, download
+        self._process, self._download = process, download
         # The replica sends one call at a time.
         self._sender, self._calls = trio.open_memory_channel[ExecutionCall](math.inf)
 
@@ -107,7 +108,8 @@ class ExecutionClient:
         try:
             match call:
                 case OpenClient():
-                    await self._start()
+                    if self._process is not None:
+                        await self._process.start()
                     await self._check_identity()
                     head = await self._restore()
                     await self._check_flags(head.hash)
@@ -250,6 +252,12 @@ class ExecutionClient:
     async def _import(self, payload: Payload) -> None:
         block = payload.to_json()
         status = await self._geth.engine.call("engine_newPayloadV3", [block, [], ZERO_HASH])
+        if status["status"] == "SYNCING":
+            # A geth that crashes before it has first saved its state takes its blocks for an unfinished snap sync. It
+            # then imports no new block until it is restarted with the state that `_restore` has rebuilt.
+            if self._process is not None:
+                self._process.stop()
+            raise LocalError("geth has switched to snap sync after a crash; stop it with SIGTERM and start it again")
         if status["status"] == "VALID":
             status = await self._set_head(block["blockHash"])
         if status["status"] != "VALID":

@@ -45,6 +45,7 @@ class GethProcess:
         """The process runs in `nursery`. `geth` is connected to it whenever it starts."""
         self._nursery, self._directory, self._genesis, self._geth = nursery, directory, genesis, geth
         self._is_running = False
+        self._scope = trio.CancelScope()
 
     async def start(self) -> None:
         """Return once geth listens, which it may do already. Raise `LocalError` if it exits before that."""
@@ -52,6 +53,10 @@ class GethProcess:
             (self._directory / PID_FILE).unlink(missing_ok=True)
             await self._initialize()
             await self._nursery.start(self._run)
+
+    def stop(self) -> None:
+        """Ask a running geth to save its state and exit. Once it has, `start` runs another."""
+        self._scope.cancel()
 
     async def _initialize(self) -> None:
         if (path := self._directory / "genesis.json").exists():
@@ -84,10 +89,11 @@ class GethProcess:
                     urls |= {has_auth: f"http://{address.decode()}" for address, has_auth in _LISTENING.findall(output)}
                 secret = bytes.fromhex((directory / "jwt.hex").read_text())
                 await self._geth.connect(urls[b"false"], urls[b"true"], secret)
-                self._is_running = True
+                self._is_running, self._scope = True, trio.CancelScope()
                 task_status.started()
-                while await stdout.receive_some():  # It would block on a full pipe.
-                    pass
+                with self._scope:
+                    while await stdout.receive_some():  # It would block on a full pipe.
+                        pass
         finally:
             with trio.CancelScope(shield=True):
                 with suppress(OSError):

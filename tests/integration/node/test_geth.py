@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import psutil
 import pytest
 import trio
 from eth_abi.abi import encode
@@ -47,15 +48,21 @@ class Client:
     def __init__(self, nursery: trio.Nursery, path: Path, genesis: dict[str, Any], geth: Geth, store: PayloadStore):
         self.path, self.geth, self.store, self.log = path, geth, store, Mock()
         self.sources: dict[str, PageSource] = {}
-        start, download = (
-            GethProcess(nursery, path, genesis, geth).start,
-            partial(download_payloads, store, self.sources),
-        )
-        self.perform = ExecutionClient(geth, genesis["config"]["chainId"], store, start, download, self.log).perform
+        process = GethProcess(nursery, path, genesis, geth)
+        download, chain_id = partial(download_payloads, store, self.sources), genesis["config"]["chainId"]
+        self.perform = ExecutionClient(geth, chain_id, store, process, download, self.log).perform
 
     async def ask(self, call: api.ExecutionCall) -> Any:
         result = await self.perform(call)
         assert not isinstance(result, api.ExecutionCallError), result
+        return result
+
+    async def perform_patiently(self, call: api.ExecutionCall | None) -> api.ExecutionCallResult | None:
+        """Let no heights pass while geth restarts, which takes longer on a busy machine."""
+        while isinstance(result := await self.perform(call), api.ExecutionCallError):
+            if not isinstance(call, api.OpenClient):
+                break
+            await trio.lowlevel.checkpoint()
         return result
 
     async def get_error(self, call: api.ExecutionCall) -> str:
@@ -165,16 +172,7 @@ async def test_A38_geth_accepts_what_is_admitted_and_its_simulation_equals_the_b
 
 async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_path: Path) -> None:
     async with run_client(tmp_path / "a") as a, run_client(tmp_path / "b") as b:
-
-        async def perform(call: api.ExecutionCall | None) -> api.ExecutionCallResult | None:
-            """Let no heights pass while geth restarts, which takes longer on a busy machine."""
-            while isinstance(result := await a.perform(call), api.ExecutionCallError) and isinstance(
-                call, api.OpenClient
-            ):
-                await trio.lowlevel.checkpoint()
-            return result
-
-        network = Network(executor := Executor(perform))
+        network = Network(executor := Executor(a.perform_patiently))
         for nonce in range(2):
             await network.settle(network.plain(make(nonce=nonce)))
         os.kill(int((a.path / PID_FILE).read_text()), signal.SIGKILL)
@@ -192,6 +190,24 @@ async def test_A37_lost_blocks_come_from_the_store_or_from_another_executor(tmp_
         assert "executor.peers; liar: blocks: do not lead to the certified hash" in await b.get_error(fetch)
         b.sources["honest"] = a.read_page
         assert (await b.ask(fetch)).hash == fetch.hash
+
+
+async def test_A37_geth_that_has_kept_its_blocks_but_lost_its_whole_state_imports_again(tmp_path: Path) -> None:
+    async with run_client(tmp_path / "a") as client:
+        network = Network(executor := Executor(client.perform_patiently))
+        for nonce in range(2):
+            await network.settle(network.plain(make(nonce=nonce)))
+        # SIGKILL has this effect only if geth has flushed the blocks, and has not yet moved final ones to its freezer.
+        first, *_, last = client.store.list_hashes(0, 2)
+        heads = {"headBlockHash": last, "safeBlockHash": first, "finalizedBlockHash": first}
+        await client.geth.engine.call("engine_forkchoiceUpdatedV3", [heads, None])
+        geth = psutil.Process(int((client.path / PID_FILE).read_text()))
+        geth.terminate()
+        await trio.to_thread.run_sync(geth.wait)
+        (client.path / "geth/triedb/merkle.journal").unlink()
+        assert await network.settle(network.bundle(make(nonce=2))) == [""]
+        assert executor.cursor.certified == 3
+        assert "Switching from full-sync to snap-sync" in (client.path / "geth.log").read_text()
 
 
 @pytest.mark.parametrize(
