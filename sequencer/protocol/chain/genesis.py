@@ -61,6 +61,8 @@ EVM_VM = "evm"
 """The VM that executes Ethereum transactions in this program, on validators or on executors."""
 CLIENT_VM = "client"
 """The VM of an external rollup whose executors run an Ethereum client."""
+PAYMENT_VM = "transfer"
+"""The only VM whose execution a validity proof covers."""
 MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
 """The range of an external Ethereum rollup's gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
 MAX_CALL_GROUP = 255
@@ -136,6 +138,17 @@ class RollupKind(str, enum.Enum):
     """Only the rollup's own executors execute it. Other nodes rely on their attestations."""
 
 
+class Security(str, enum.Enum):
+    """What stops the executors of an external rollup from taking what it holds (W1)."""
+
+    ATTESTED = "attested"
+    """Nothing but their honest majority. An embedded rollup, which has no executors, also has this setting."""
+    OPTIMISTIC = "optimistic"
+    """Value leaves only after a window in which anybody can prove fraud."""
+    VALIDITY = "validity"
+    """Value leaves only after validators have verified a proof of execution."""
+
+
 class LegFormat(enum.Enum):
     """What the legs on a rollup contain. `RollupKind` says independently who decides them."""
 
@@ -179,7 +192,8 @@ class Rollup(WireStruct, frozen=True):
     call_group: Annotated[int, Meta(ge=0, le=MAX_CALL_GROUP)] = 0
     """Embedded EVM rollups with the same positive number can call each other's contracts (A45)."""
     gas_per_second: Annotated[int, Meta(ge=0, le=MAX_GAS_PER_SECOND)] = 0
-    """The gas that wrappers may declare per second on an external Ethereum rollup, and 0 for any other (A36)."""
+    """The gas that an external Ethereum rollup or a secured one admits per second, and 0 for any other (A36, W4)."""
+    security: Security = Security.ATTESTED
 
     def validate(self) -> None:
         if self.name == SYSTEM_NAME:
@@ -192,8 +206,13 @@ class Rollup(WireStruct, frozen=True):
             raise DecodeError("chain_id", f"must be positive for the VMs {EVM_VM} and {CLIENT_VM}, and 0 for others")
         if self.vm == CLIENT_VM and not self.executors:
             raise DecodeError("executors", f"must be non-empty for the VM {CLIENT_VM}, which validators cannot run")
-        if self.gas_per_second < MIN_GAS_PER_SECOND if self.is_external_ethereum else self.gas_per_second:
-            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum rollup, and 0 for others"
+        if self.is_secured and (not self.executors or self.vm == CLIENT_VM):
+            raise DecodeError("security", f"needs executors and a VM that validators can run, which {CLIENT_VM} is not")
+        if self.security is Security.VALIDITY and (self.vm != PAYMENT_VM or self.plugin is not None):
+            raise DecodeError("security", f"validity needs the VM {PAYMENT_VM}; use optimistic for any other")
+        has_gas_rate = self.is_external_ethereum or self.is_secured
+        if self.gas_per_second < MIN_GAS_PER_SECOND if has_gas_rate else self.gas_per_second:
+            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
             raise DecodeError("gas_per_second", detail)
         if self.call_group and not self.is_embedded_evm:
             raise DecodeError("call_group", "must be 0 for any rollup but an embedded EVM rollup")
@@ -218,6 +237,16 @@ class Rollup(WireStruct, frozen=True):
     def is_external_ethereum(self) -> bool:
         """Whether only the rollup's executors execute its Ethereum transactions."""
         return self.leg_format is LegFormat.ETHEREUM and self.kind is RollupKind.EXTERNAL
+
+    @property
+    def is_secured(self) -> bool:
+        """Whether value leaves the rollup only after a challenge window or a validity proof (W1)."""
+        return self.security is not Security.ATTESTED
+
+    @property
+    def seat_accounts(self) -> tuple[Address, ...]:
+        """The account that owns each executor's seat."""
+        return tuple(each.account or each.public_key for each in self.executors)
 
     @property
     def has_builtin_evm(self) -> bool:
@@ -297,6 +326,8 @@ class ItemRules:
     """The chain id of every Ethereum rollup, whoever executes it."""
     directory_digest: bytes = b""
     """Tells apart the rules of one network's epochs. It is empty until the directory first changes (A50)."""
+    securities: Mapping[RollupId, Security] = field(default_factory=dict)
+    """The setting of each secured rollup (W1)."""
 
     @property
     def allows_state_edits(self) -> bool:
@@ -354,6 +385,11 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise DecodeError("ethereum_state", "must hold only the bytes of accounts, code and storage")
         if self.predecessor is not None and (self.fee_balances or any(rollup.state for rollup in self.rollups)):
             raise DecodeError("predecessor", "must be nil in a genesis that has fee balances or state of its own")
+        seats = {account for rollup in self.rollups if rollup.is_secured for account in rollup.seat_accounts}
+        if seats and self.predecessor is not None:
+            raise DecodeError("rollups.security", "must be attested in a continuation, which inherits no open steps")
+        if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
+            raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
         if self.predecessor is None and self.l1 is not None and self.l1.first_epoch:
             raise DecodeError("l1.first_epoch", "must be 0 in a genesis without a predecessor")
         if (total := sum(self.state_quotas.values())) > MAX_STATE_BYTES:
@@ -428,6 +464,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             self.is_development,
             {rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
             directory_digest=self.directory_digest,
+            securities={rollup.id: rollup.security for rollup in self.rollups if rollup.is_secured},
         )
 
     @property
