@@ -2,12 +2,15 @@
 //!
 //! The engine turns one transaction and a readable state into a result and a list of changes. It knows nothing about
 //! bundles, admission or how the state is stored. Each transaction runs on a coroutine, so that it can pause.
+//!
+//! The module also binds the hash function and the verifier that validity rollups use.
 
 mod chains;
 mod execution;
 mod frames;
 mod host;
 mod messages;
+mod plonky2;
 mod precompiles;
 mod run;
 mod state;
@@ -16,7 +19,7 @@ mod tracing;
 #[pyo3::pymodule]
 mod _sequencer_evm {
     use alloy_trie::root::ordered_trie_root_with_encoder;
-    use pyo3::{prelude::*, pybacked::PyBackedBytes, types::PyBytes};
+    use pyo3::{exceptions::PyValueError, prelude::*, pybacked::PyBackedBytes, types::PyBytes};
 
     #[pymodule_export]
     use crate::run::Run;
@@ -33,5 +36,17 @@ mod _sequencer_evm {
     fn compute_list_root(py: Python<'_>, values: Vec<PyBackedBytes>) -> Bound<'_, PyBytes> {
         let root = ordered_trie_root_with_encoder(&values, |value, output| output.extend_from_slice(value));
         PyBytes::new(py, root.as_slice())
+    }
+
+    /// Return the Poseidon hash of Goldilocks field elements, each of which is eight little-endian bytes.
+    #[pyfunction]
+    fn poseidon(data: &[u8]) -> PyResult<Vec<u8>> {
+        crate::plonky2::hash(data).ok_or_else(|| PyValueError::new_err("expected canonical field elements"))
+    }
+
+    /// Return the public inputs of a Plonky2 proof, or None unless it is canonical and valid under the trusted `key`.
+    #[pyfunction]
+    fn verify_proof(key: &[u8], proof: &[u8]) -> Option<Vec<u8>> {
+        crate::plonky2::verify(key, proof)
     }
 }

@@ -1,4 +1,4 @@
-"""Load the extension module that `native/` builds. Everything except the execution of contracts works without it."""
+"""Load the extension module that `native/` builds. Only contracts and validity rollups need it."""
 
 from __future__ import annotations
 
