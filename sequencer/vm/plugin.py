@@ -59,7 +59,7 @@ def _run_operation(function: OperationFunction, context: LegContext, arguments: 
     try:
         function(context, arguments)
         writes = journal.get_writes_since(checkpoint)
-        _check_writes(writes)
+        check_writes(writes)
         if any(key.startswith(OUTBOX_PREFIX) for key in writes):
             raise ValueError("only the built-in operation send can write to the outbox")
         # The journal does not expose overwritten values, so undo the writes to read them.
@@ -72,7 +72,7 @@ def _run_operation(function: OperationFunction, context: LegContext, arguments: 
     except Revert:
         raise
     except (Exception, SystemExit) as error:
-        raise Revert(VM_ERROR, *_explain(error)) from error
+        raise Revert(VM_ERROR, *explain_error(error)) from error
 
 
 class TableVM(BuiltinVM):
@@ -117,11 +117,11 @@ class CheckedVM:
             self._check_effects(leg, checkpoint)
             return _check_outputs(result)
         except (Exception, SystemExit) as error:  # noqa: BLE001 (no item may stop execution, A4)
-            return LegFailure(leg.rollup, VM_ERROR, f"legs[{index}]", *_explain(error))
+            return LegFailure(leg.rollup, VM_ERROR, f"legs[{index}]", *explain_error(error))
 
     def _check_effects(self, leg: Leg, checkpoint: int) -> None:
         writes = self._vm.get_writes_since(checkpoint)
-        _check_writes(writes)
+        check_writes(writes)
         messages = {key: value for key, value in writes.items() if key.startswith(OUTBOX_PREFIX)}
         if len(messages) != sum(operation.name == SEND for operation in leg.operations):
             raise ValueError("a leg must add one message to the outbox for each send operation")
@@ -180,7 +180,8 @@ def _clean_access(access: Mapping[str, AccessMode] | None) -> Mapping[str, Acces
     return {key: AccessMode(mode) for key, mode in access.items() if is_valid_key(key)}
 
 
-def _check_writes(writes: Writes) -> None:
+def check_writes(writes: Writes) -> None:
+    """Raise `ValueError` or `DecodeError` unless the state can hold these keys and values."""
     for key, value in writes.items():
         validate_key(key, repr(key))
         if value is None or _is_amount(value):
@@ -214,7 +215,7 @@ def _is_amount(value: object) -> bool:
     return type(value) is int and 0 <= value <= U64_MAX
 
 
-def _explain(error: BaseException) -> tuple[str, str]:
+def explain_error(error: BaseException) -> tuple[str, str]:
     """Return the `expected` and `actual` of a failure. They are never hashed, so Python versions may differ in them."""
     try:
         return "no error in the VM", _shorten(f"{type(error).__name__}: {error}")

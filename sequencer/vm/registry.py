@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind, Security
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.primitives import RollupId
@@ -19,6 +19,8 @@ from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.factory import make_rollup_factory
 from sequencer.vm.interface import VMFactory
 from sequencer.vm.plugin import CheckedVM, TableVM, check_operations
+from sequencer.vm.steps.function import StepFunction
+from sequencer.vm.steps.vm import StepVM
 
 _LEDGER_OPERATIONS = {**key_value.OPERATIONS, **transfer.OPERATIONS, **withdrawal.OPERATIONS}
 BUILTIN_VMS: Mapping[str, VMDefinition] = {
@@ -44,8 +46,15 @@ def has_balances(rollup: Rollup) -> bool:
 
 
 def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> list[Rollup]:
-    """Return the rollups whose VMs a node needs, given the external rollups that it executes."""
-    return [each for each in genesis.rollups if each.kind is RollupKind.EMBEDDED or each.id in external_rollups]
+    """Return the rollups whose VMs a node needs, given the external rollups that it executes.
+
+    Every node needs the VM of an optimistic rollup, because it replays the steps that are challenged (W12).
+    """
+    return [
+        each
+        for each in genesis.rollups
+        if each.kind is RollupKind.EMBEDDED or each.security is Security.OPTIMISTIC or each.id in external_rollups
+    ]
 
 
 def make_vm_factories(
@@ -68,12 +77,15 @@ def make_vm_factory(definition: VMDefinition, rollup: Rollup, genesis: Genesis) 
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:
         operations = definition.operations
-        if WITHDRAW in operations and (genesis.l1 is None or rollup.kind is RollupKind.EXTERNAL):
+        if WITHDRAW in operations and (genesis.l1 is None or (rollup.executors and not rollup.is_secured)):
             operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
         factory = partial(BuiltinVM, operations, destinations)
     else:
         factory = partial(TableVM, check_operations(definition.operations), definition.dynamic_operations, destinations)
-    return factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))
+    checked: VMFactory = factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))
+    if rollup.is_secured:
+        return partial(StepVM, StepFunction(rollup, checked, destinations, genesis.l1 is not None))
+    return checked
 
 
 def check_version(definition: VMDefinition, rollup: Rollup) -> None:

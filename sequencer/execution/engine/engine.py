@@ -63,9 +63,9 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.client.vm import ClientVM
 from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.interface import VM, BlockContext
 from sequencer.vm.registry import BUILTIN_VMS, has_balances, make_vm_factories
+from sequencer.vm.versioned_vm import VersionedVM
 
 MAX_DRY_RUN_BACKLOG = 2_048
 """The most pending work for which a dry run during a block is cheap. Rebuilding such a table takes about 70 ms."""
@@ -408,7 +408,7 @@ class ExecutionEngine(ExecutedState):
 
     def _record_external_blocks(self, run: BlockRun) -> tuple[EvmBlock, ...]:
         """Return the blocks that this executor has sealed, after adding them to its rollup's history (A47)."""
-        sealed = [each for vm in run.vms.values() if isinstance(vm, ExternalEvmVM) for each in vm.sealed]
+        sealed = [each for vm in run.vms.values() if isinstance(vm, VersionedVM) for each in vm.sealed]
         for block, state, inputs in sealed:
             self.evm_histories[block.rollup].append(state, inputs, run.header.height)
         self._external_blocks = sealed

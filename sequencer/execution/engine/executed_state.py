@@ -46,9 +46,11 @@ from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.evm.external import ExternalEvmVM, SealedBlock
+from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
+from sequencer.vm.steps import StepVM
+from sequencer.vm.versioned_vm import SealedBlock
 
 
 class ExecutedState:
@@ -82,7 +84,8 @@ class ExecutedState:
     def _add_evm_histories(self, is_restored: bool) -> None:
         for rollup in sorted(self.local_rollups - self.evm_histories.keys()):
             state = self.get_state(rollup)
-            if isinstance(self._config.vm_factories[rollup](state), EvmVM | ExternalEvmVM):
+            vm = self._config.vm_factories[rollup](state)
+            if vm.function.rollup.has_builtin_evm if isinstance(vm, StepVM) else isinstance(vm, EvmVM | ExternalEvmVM):
                 self.evm_histories[rollup] = EvmHistory(state, self.height, is_restored)
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:

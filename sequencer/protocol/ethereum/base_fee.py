@@ -20,8 +20,10 @@ MAX_EXPONENT = 22
 
 def compute_next_base_fee(parent: Header, parameters: Parameters) -> int:
     """Return the base fee of the block after `parent`, in wei."""
-    priced = _read_excess(parent) - _get_tolerance(parameters)
-    return MIN_BASE_FEE if priced <= 0 else _multiply_by_exp(priced, ADJUSTMENT_SECONDS * _get_target(parameters))
+    scale = ADJUSTMENT_SECONDS * _get_target(parameters)
+    # No sealed block exceeds the bound, but a challenger chooses the parent, and the series has a term per unit (W9).
+    priced = min(_read_excess(parent) - _get_tolerance(parameters), MAX_EXPONENT * scale)
+    return MIN_BASE_FEE if priced <= 0 else _multiply_by_exp(priced, scale)
 
 
 def encode_excess(parent: Header, gas_used: int, timestamp: int, parameters: Parameters) -> bytes:

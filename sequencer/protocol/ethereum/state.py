@@ -24,6 +24,7 @@ EMPTY_CODE_HASH = keccak(b"")
 CODE_CHUNK_BYTES = 1_024
 BLOCK_HASHES = 256
 HEAD_KEY = "head"
+ACCOUNT_BYTES = 72
 
 
 class State(Protocol):
@@ -71,6 +72,24 @@ def make_block_hash_key(number: int) -> str:
 def is_head_key(key: str) -> bool:
     """Return whether a key records a sealed block. Such keys do not count towards the rollup's size."""
     return key == HEAD_KEY or key.startswith("h/")
+
+
+def is_well_formed(key: str, value: int | bytes) -> bool:
+    """Return whether a value has the layout that its key calls for. Only a challenger's state can lack it (W9)."""
+    if not isinstance(value, bytes):
+        return False
+    if key.startswith("a/"):
+        return len(value) == ACCOUNT_BYTES
+    if key.startswith(("s/", "h/")):
+        return len(value) <= 32
+    if key != HEAD_KEY:
+        return True
+    try:
+        header = Header.from_bytes(value)
+    except (ValueError, TypeError):
+        return False
+    is_flat = all(isinstance(field, int | bytes) for field in header)
+    return is_flat and header.to_bytes() == value and max(header.number, header.timestamp, header.gas_limit) < 2**63
 
 
 def list_code_entries(code_hash: bytes, code: bytes) -> Iterator[tuple[str, bytes]]:

@@ -23,7 +23,7 @@ from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
 def _holds_ether(rollup: Rollup) -> bool:
-    if not rollup.is_embedded_evm:
+    if not (rollup.is_embedded_evm or (rollup.has_builtin_evm and rollup.is_secured)):
         return sum_assets(rollup.state)[ETHER] > 0
     state = dict(rollup.state)
     return any(read_account(state, bytes.fromhex(key[2:])).balance for key in state if key.startswith("a/"))

@@ -1,0 +1,14 @@
+"""The execution of one step of a secured rollup, which is the same on executors and in a challenge (W9).
+
+`sequencer.protocol.items.steps` defines steps, and `sequencer.protocol.state.witness` their witnesses.
+
+function  runs a step on a partial tree with the rollup's ordinary VM, and decides whether it is void
+exports   finds what a step sends or withdraws
+vm        the `VM` with which executors run steps on the full state
+replay    makes the witness of a step, and replays the step from it
+"""
+
+from sequencer.vm.steps.replay import make_witness, replay_step
+from sequencer.vm.steps.vm import AppliedStep, StepVM
+
+__all__ = ["AppliedStep", "StepVM", "make_witness", "replay_step"]

@@ -1,0 +1,162 @@
+"""The function from a state and a step to the step's effects (W9).
+
+Executors and validators must get the same result, so it depends on nothing but the tree, the step and the genesis. An
+error in the VM makes the step void everywhere. If a replay gave no result instead, nobody could challenge a false
+assertion about that step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import islice
+from typing import NamedTuple
+
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.ethereum.state import is_well_formed
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.items.steps import MAX_WITNESS_BYTES, Applied, Step
+from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.primitives import Height, RollupId, StateValue
+from sequencer.protocol.state.state_tree import StateTree, Writes
+from sequencer.protocol.state.witness import InvalidWitnessError, PartialTree
+from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.evm.external import ExternalEvmVM
+from sequencer.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
+from sequencer.vm.plugin import VM_ERROR, check_writes, explain_error
+from sequencer.vm.steps.exports import (
+    ADDRESS_PADDING,
+    EXPORT_PREFIXES,
+    list_logged_withdrawals,
+    list_sends,
+    list_written_withdrawals,
+)
+from sequencer.vm.versioned_vm import SealedBlock
+
+WITNESS_LIMIT = "WITNESS_LIMIT"
+TOO_MANY_EXPORTS = "TOO_MANY_EXPORTS"
+INVALID_TRANSACTION = "INVALID_TRANSACTION"
+
+
+class Effects(NamedTuple):
+    """What a step that is not void does."""
+
+    result: Applied
+    writes: Writes
+    block: SealedBlock | None = None
+    """The block of a step on an EVM rollup. Its state is a partial tree."""
+
+
+class _EvmTree(PartialTree):
+    """Refuses the values that only a false root can contain, so that neither the engine nor the VM sees them."""
+
+    __slots__ = ()
+
+    def get(self, key: str) -> StateValue | None:
+        if (value := super().get(key)) is not None and not is_well_formed(key, value):
+            raise ValueError(f"the value of {key} is malformed")
+        return value
+
+
+class StepFunction:
+    """Runs the steps of one rollup. It has no state."""
+
+    def __init__(
+        self, rollup: Rollup, make_vm: VMFactory, destinations: Mapping[RollupId, Height], has_l1: bool
+    ) -> None:
+        """`make_vm` creates the rollup's ordinary VM, and `LegOrigin` explains `destinations`."""
+        self.rollup = rollup
+        self.trace_access = make_vm(StateTree()).trace_access
+        self._make_vm, self._destinations, self._has_l1 = make_vm, destinations, has_l1
+
+    def run(self, tree: PartialTree, step: Step) -> Sliced[Effects | LegFailure]:
+        """Return the step's effects, or why it is void. The result means nothing if the witness proves invalid."""
+        try:
+            if self.rollup.has_builtin_evm:
+                result = yield from self._run_evm(_EvmTree(tree.nodes, tree.root), step)
+            else:
+                result = yield from self._run_operations(tree, step)
+        except (GeneratorExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:  # noqa: BLE001 (a panic in the engine is not an `Exception`)
+            result = self._fail(step, VM_ERROR, *explain_error(error))
+        # The VM may have caught the tree's exception, so whatever it has returned since then is meaningless.
+        if isinstance(tree.nodes.failure, InvalidWitnessError):
+            return self._fail(step, VM_ERROR, *explain_error(tree.nodes.failure))
+        if tree.nodes.failure is not None:
+            limit = f"at most {MAX_WITNESS_BYTES} bytes of the state tree"
+            return self._fail(step, WITNESS_LIMIT, limit, "more; split the work into several transactions")
+        return result
+
+    def _run_operations(self, tree: PartialTree, step: Step) -> Sliced[Effects | LegFailure]:
+        vm, bundle, exports = self._make_vm(tree), step.bundle, list[CrossRollupMessage]()
+        start = vm.checkpoint()
+        if step.message is not None:
+            vm.credit_message(step.message)
+        outputs = [] if bundle is None else _list_inputs(bundle, step)
+        for index in self._list_legs(step):
+            assert bundle is not None
+            checkpoint = vm.checkpoint()
+            result = vm.execute_leg(bundle, index, outputs[:index], BlockContext(step.height, step.time_ms))
+            if isinstance(result, LegFailure):
+                return result
+            outputs[index], writes = result or {}, vm.get_writes_since(checkpoint)
+            withdrawals = list(list_written_withdrawals(bundle, index, writes))
+            if withdrawals and not self._has_l1:
+                return LegFailure(self.rollup.id, "NO_BRIDGE", f"legs[{index}]", "a network with an L1", "no L1")
+            exports += [*list_sends(bundle, index, writes, self._destinations, step.height), *withdrawals]
+            if len(exports) > 1:
+                return self._fail_second_export(index)
+            yield
+        writes = vm.get_writes_since(start)
+        check_writes(writes)
+        writes = {key: value or None for key, value in writes.items() if not key.startswith(EXPORT_PREFIXES)}
+        return Effects(Applied(tree.update(writes).root, *exports), writes)
+
+    def _run_evm(self, tree: PartialTree, step: Step) -> Sliced[Effects | LegFailure]:
+        vm, exports = self._make_vm(tree), list[CrossRollupMessage]()
+        assert isinstance(vm, ExternalEvmVM)
+        if (message := step.message) is not None:
+            if not (message.is_deposit and message.asset == ETHER and message.to.startswith(ADDRESS_PADDING)):
+                raise ValueError("an EVM rollup takes only deposits of ether to an Ethereum address")
+            vm.deposit(message.to.removeprefix(ADDRESS_PADDING), message.amount * WEI_PER_GWEI)
+        elif (bundle := step.bundle) is not None:
+            if failure := (yield from self._run_wrapper(vm, bundle, step)):
+                return failure
+            for index, receipt in zip(self._list_legs(step), vm.sealed[0].block.transactions, strict=True):
+                if self._has_l1:  # Otherwise the contract only burns ether, as it does on an embedded rollup.
+                    exports += islice(list_logged_withdrawals(bundle, index, receipt.logs), 2)
+                if len(exports) > 1:
+                    return self._fail_second_export(index)
+        (block,) = vm.sealed
+        return Effects(Applied(block.state.root, *exports), vm.get_writes_since(0), block)
+
+    def _run_wrapper(self, vm: ExternalEvmVM, bundle: Bundle, step: Step) -> Sliced[LegFailure | None]:
+        wrapper, block = read_wrapper(bundle, (self.rollup.id,)), BlockContext(step.height, step.time_ms)
+        yield
+        if not wrapper.is_plain:
+            return (yield from vm.run_bundle(bundle.id, wrapper, block))
+        (leg,) = wrapper.legs
+        problem = yield from vm.run_plain(bundle.id, leg.transaction, block)
+        return None if problem is None else self._fail(step, INVALID_TRANSACTION, "a valid transaction", problem)
+
+    def _list_legs(self, step: Step) -> Sequence[int]:
+        legs = () if step.bundle is None else step.bundle.legs
+        return [index for index, leg in enumerate(legs) if leg.rollup == self.rollup.id]
+
+    def _fail(self, step: Step, code: str, expected: str, actual: str) -> LegFailure:
+        """Return a failure of the whole step, which names the rollup's first leg."""
+        return LegFailure(self.rollup.id, code, f"legs[{min(self._list_legs(step), default=0)}]", expected, actual)
+
+    def _fail_second_export(self, index: int) -> LegFailure:
+        explanation = "at most one send or withdrawal", "more; put each in a bundle of its own"
+        return LegFailure(self.rollup.id, TOO_MANY_EXPORTS, f"legs[{index}]", *explanation)
+
+
+def _list_inputs(bundle: Bundle, step: Step) -> list[Outputs]:
+    """Return the outputs of each leg, as far as the step records them."""
+    outputs: list[dict[str, int]] = [{} for _ in bundle.legs]
+    for leg, name, amount in step.inputs:
+        outputs[leg][name] = amount
+    return list(outputs)

@@ -1,0 +1,68 @@
+"""The `VM` with which executors run a secured rollup (W2, W9)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from sequencer.protocol.items.bundle import AccessMode, Bundle, Leg
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.steps import Step, StepResult, Void
+from sequencer.protocol.primitives import Digest, StateValue
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.witness import PartialTree
+from sequencer.vm.evaluation import select_outputs
+from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.interface import BlockContext, LegFailure, Outputs
+from sequencer.vm.steps.function import StepFunction
+from sequencer.vm.versioned_vm import VersionedVM
+
+
+class AppliedStep(NamedTuple):
+    """The result of a step on the full state."""
+
+    result: StepResult
+    failure: LegFailure | None
+    """Why the step is void, or None if it is not."""
+    undo: Mapping[str, StateValue | None]
+    """The previous values of the keys that the step has written."""
+
+
+class StepVM(VersionedVM):
+    """Runs each bundle or delivery as one step. A bundle's last leg on the rollup stands for all its legs there."""
+
+    def __init__(self, function: StepFunction, state: StateTree) -> None:
+        super().__init__(state)
+        self.function = function
+
+    def apply(self, step: Step) -> AppliedStep:
+        """Run a step on the current state. This never raises, and a void step changes nothing."""
+        state = self.compute_state()
+        effects = run_to_end(self.function.run(PartialTree.from_tree(state), step))
+        if isinstance(effects, LegFailure):
+            return AppliedStep(Void(step.item_id), effects, {})
+        self.apply_writes(effects.writes)
+        if effects.block is not None:
+            self.sealed.append(effects.block._replace(state=state.update(effects.writes)))
+            self._add_version(self.sealed[-1].state)
+        return AppliedStep(effects.result, None, {key: state.get(key) for key in effects.writes})
+
+    def execute_leg(
+        self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
+    ) -> Outputs | LegFailure:
+        """Fail exactly if the step is void. There are no outputs, because no other rollup may refer to them (W3)."""
+        rollup = self.function.rollup.id
+        if any(leg.rollup == rollup for leg in bundle.legs[index + 1 :]):
+            return {}
+        known = {position: outputs or {} for position, outputs in enumerate(earlier_outputs)}
+        inputs = select_outputs(bundle.inputs.get(rollup, ()), known)
+        return self.apply(Step(bundle, None, block.height, block.time_ms, inputs)).failure or {}
+
+    def trace_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:
+        return self.function.trace_access(leg)
+
+    def credit_message(self, message: CrossRollupMessage) -> None:
+        self.apply(Step(None, message))
+
+    def remove_message(self, message_id: Digest) -> None:
+        """Do nothing, because exports wait in the system state instead of an outbox (W7)."""
