@@ -135,8 +135,8 @@ class Parameters(WireStruct, frozen=True):
     """How long an assertion on an optimistic rollup stays open to challenges (W11)."""
     challenge_heights: Annotated[int, Meta(ge=1, le=10**9)] = 2_000
     """It also stays open for this many blocks, so that a halt cannot use up the window."""
-    evidence_deposit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 50_000_000
-    """The fee units that are held while evidence is uploaded, and burned if it proves nothing (W8)."""
+    upload_deposit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 50_000_000
+    """The fee units that are held for an upload, and burned if it proves nothing (W8)."""
 
     @property
     def evm_block_gas_limit(self) -> int:

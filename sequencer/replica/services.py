@@ -7,11 +7,12 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.screening import ItemScreen
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.items.encrypted_bundle import get_block_capacity
 from sequencer.protocol.light.follower import CommitteeFollower
-from sequencer.protocol.primitives import ValidatorId, ValidatorIndex
+from sequencer.protocol.primitives import RollupId, ValidatorId, ValidatorIndex
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.clock_skew import ClockSkewEstimator
@@ -46,7 +47,7 @@ class Services:
         self._delivery_inclusion = RankedInclusion(None, size, None, DELIVERY_HEIGHTS_PER_RANK)
         self._certificate_inclusion = RankedInclusion(None, size, None)
         max_lag = genesis.parameters.max_delivery_lag
-        self.relay = MessageRelay(engine.outboxes, genesis.item_rules.executor_sets, self._delivery_inclusion, max_lag)
+        self.relay = MessageRelay(engine.outboxes, _list_attested(genesis), self._delivery_inclusion, max_lag)
         self.attestations = AttestationExchange(
             config.verifier, bool(config.keys), config.executor, engine, self._certificate_inclusion
         )
@@ -67,7 +68,7 @@ class Services:
 
     def rebind(self, engine: ExecutionEngine, committee: Committee) -> None:
         """Forget what belonged to the previous epoch's components. `bind` must follow."""
-        self.relay.rebind(engine.outboxes, engine.genesis.item_rules.executor_sets)
+        self.relay.rebind(engine.outboxes, _list_attested(engine.genesis))
         self.attestations.rebind(engine)
         self.checks.release_all()
         self.block_sync.rebind(committee)
@@ -94,3 +95,8 @@ class Services:
         """Sync continuously unless this node is a member of `committee` and knows no later epoch (R2, E6)."""
         self.block_sync.peer_committee = self.follower.committee
         self.block_sync.set_continuous(index is None or self.follower.epoch > committee.epoch, self.peers)
+
+
+def _list_attested(genesis: Genesis) -> list[RollupId]:
+    """Return the rollups whose messages only their executors can prove. Every node has the exports of the others."""
+    return [each.id for each in genesis.rollups if each.executors and not each.is_secured]

@@ -18,6 +18,7 @@ from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificat
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
+from sequencer.protocol.items.attestation import AttestationKind
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light.client import LightClient
@@ -25,7 +26,7 @@ from sequencer.protocol.light.data import Publication, verify_data
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.sdk.epoch_sync import get_time_ms
 
-_WITHOUT_OUTCOME = (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT, ItemKind.ACCUSATION, ItemKind.INBOX)
+_WITHOUT_OUTCOME = (*AttestationKind, ItemKind.ACCUSATION, ItemKind.INBOX)
 """The kinds of item that take effect without adding a leaf to the outcome tree."""
 MAX_UNCERTIFIED_BLOCKS = 4_096
 MAX_UNCERTIFIED_BYTES = 256 << 20

@@ -14,8 +14,7 @@ from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Plugin, Rollup
 from sequencer.protocol.codec import convert
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.native import require_engine
-from sequencer.protocol.items.bundle import SEND, validate_name
-from sequencer.protocol.items.bundle_checks import BURN, MINT
+from sequencer.protocol.items.bundle import BURN, MINT, SEND, validate_name
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer

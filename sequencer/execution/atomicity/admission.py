@@ -15,11 +15,13 @@ from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.messaging import deliveries
+from sequencer.execution.security import segments
 from sequencer.protocol.items.assets import make_fee_balance_key
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
@@ -51,7 +53,7 @@ class AdmissionChecks:
         height = self.get_validity_height(bundle)
         rejection = system_state.check_payer(self._system, bundle, height, max_fee, is_decrypted)
         rejection = rejection or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
-        if rejection := rejection or self._check_gas(bundle):
+        if rejection := rejection or self._check_gas(bundle) or self._check_segments(bundle):
             return rejection
         item = self._table.make_bundle_item(bundle, self._block, index)
         for dep in bundle.deps:
@@ -65,11 +67,18 @@ class AdmissionChecks:
         return item
 
     def _check_gas(self, bundle: Bundle) -> Rejection | None:
-        """Return a rejection if a wrapper declares gas on a rollup whose budget is spent (A36)."""
-        for rollup in () if self._config.is_forced else bundle.declared_gas:
+        """Return a rejection if the bundle needs gas on a rollup whose budget is spent (A36, W4)."""
+        for rollup in () if self._config.is_forced else compute_budgeted_gas(bundle, self._config.security.rollups):
             parameters = self._config.get_gas_parameters(rollup)
             if get_available_gas(self._system.get_amount, rollup, self._block.time_ms, parameters) <= 0:
                 return Rejection(Reason.GAS_FULL, "item")
+        return None
+
+    def _check_segments(self, bundle: Bundle) -> Rejection | None:
+        security = self._config.security
+        for rollup in () if self._config.is_forced else filter(security.rollups.__contains__, bundle.rollups):
+            if rejection := segments.check_room(security.make_context(rollup, self._system, self._block)):
+                return rejection
         return None
 
     def get_validity_height(self, bundle: Bundle) -> Height:

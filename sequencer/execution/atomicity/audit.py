@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from sequencer.execution.security.step_log import StepLog, StepLogRecord
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import WireStruct, cached_property
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
@@ -59,6 +60,7 @@ class AuditRecord(WireStruct, frozen=True):
     verdicts: tuple[tuple[bytes, ...], ...] = ()
     """The certificate files of each undecided bundle."""
     roots: tuple[tuple[Height, Digest], ...] = ()
+    steps: StepLogRecord = StepLogRecord()
 
 
 class Auditor:
@@ -66,6 +68,8 @@ class Auditor:
 
     def __init__(self, record: AuditRecord) -> None:
         self.disputes = list(record.disputes)
+        self.steps = StepLog(record.steps)
+        """Empty unless the rollup is secured."""
         self._roots = dict(record.roots)
         """The digest of the correct root attestation at each recent height."""
         self._verdicts: dict[Digest, dict[Digest, ExecutorCertificate]] = {}
@@ -81,7 +85,7 @@ class Auditor:
     def make_record(self) -> AuditRecord:
         """Return an immutable copy of the current state."""
         verdicts = tuple(tuple(map(encode_certificate_file, each.values())) for each in self._verdicts.values())
-        return AuditRecord(tuple(self.disputes), verdicts, tuple(self._roots.items()))
+        return AuditRecord(tuple(self.disputes), verdicts, tuple(self._roots.items()), self.steps.make_record())
 
     def on_executed(self, height: Height, entry: ExecutionEntry) -> None:
         """Remember the roots that this node computed at a height."""

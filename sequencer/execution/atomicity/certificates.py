@@ -82,9 +82,11 @@ def store_verdict(attestation: VerdictAttestation, table: PendingTable) -> Pendi
     return item
 
 
-def record_roots(attestation: RootAttestation, system: Journal) -> ExecutionEntry:
+def record_roots(attestation: RootAttestation, system: Journal, is_secured: bool) -> ExecutionEntry:
     """Record the certified height and outbox root, and return the rollup's new entry for `exec_root`."""
-    record_outbox_root(system, attestation.rollup, attestation.height, attestation.outbox_root)
+    # mutant: secured_outbox_root_recorded
+    if not is_secured:  # The certified roots of a secured rollup release nothing (W7).
+        record_outbox_root(system, attestation.rollup, attestation.height, attestation.outbox_root)
     system_state.set_certified_height(system, attestation.rollup, attestation.height)
     return ExecutionEntry(
         attestation.rollup,

@@ -8,8 +8,8 @@ A verdict counts only after the bundle's ancestors, the earlier items with confl
 resolved once it and all its ancestors are decided. A bundle that cannot be decided at its position waits in the pending
 table. It is re-evaluated when a certificate or decision affects it, and aborts if its deadline passes.
 
-For each block, `BlockRun` calls `begin`, then `apply` for each item, then `time_out_next` until no bundle is due. It
-drains the queue with `process_queue` after each call. No item can cause an exception (A4).
+For each block, `BlockRun` calls `begin`, then `apply` for each item, then `time_out_next` until no bundle is due, and
+then `start_supervision`. It drains the queue with `process_queue` after each call. No item can cause an exception (A4).
 """
 
 from __future__ import annotations
@@ -36,26 +36,25 @@ from sequencer.execution.atomicity.outcome import (
     is_ready_for_evm,
     list_rollups_to_suspend,
 )
-from sequencer.execution.atomicity.pending_item import PendingItem
+from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner, TentativeRun
 from sequencer.execution.atomicity.stake_operations import apply_accusation
 from sequencer.execution.atomicity.state_growth import STATE_FULL, check_growth, compute_state_fee
-from sequencer.execution.atomicity.state_quota import (
-    SYSTEM_SIZE_KEY,
-    Growth,
-    is_system_exit,
-    make_size_key,
-    record_growth,
-    sum_growth,
-)
+from sequencer.execution.atomicity.state_quota import Growth, is_system_exit, record_growth, sum_growth
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
+from sequencer.execution.security import bonds, segments
+from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.supervisor import Supervisor
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.accusation import Accusation
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_size_key
 from sequencer.protocol.items.attestation import (
+    Assertion,
     Attestation,
     ExecutorCertificate,
     HeartbeatAttestation,
@@ -71,6 +70,7 @@ from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI, Deposit, ListedE
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
+from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.evaluation import Evaluation
@@ -100,7 +100,7 @@ class Coordinator:
         self._queue: list[tuple[tuple[Height, int], PendingItem]] = []
         """The items to re-evaluate, as a heap ordered by their unique log positions."""
         self.paused: Sliced[None] | None = None
-        """The Ethereum legs of a mixed bundle, while they run. A flush would invalidate their checkpoints."""
+        """The Ethereum legs of a mixed bundle, whose checkpoints a flush would invalidate, or the supervisor's work."""
 
     def begin(self, block: BlockContext, system: Journal, vms: Mapping[RollupId, VM]) -> None:
         """Start a block on the system state and the VMs of the locally executed rollups."""
@@ -113,6 +113,9 @@ class Coordinator:
         system_vm = SystemVM(system, self._config.staking, self._config.directory_operations)
         self.runner.begin({**vms, SYSTEM_NAMESPACE: system_vm})
         self.evm = EvmRunner(self._config, block, system, vms)
+        logs = {rollup: auditor.steps for rollup, auditor in self._auditors.items()}
+        self._supervisor = Supervisor(self._config.security, block, system, self._config.vm_factories, logs)
+        self._is_supervision_due = bool(self._config.security.rollups)
         self.controller: Controller | None = None
         """Set on a development network."""
         if self._config.is_development:
@@ -198,6 +201,13 @@ class Coordinator:
         self._decide(item, item.bundle, find_deadline_outcome(item, self._config.names), None)
         return True
 
+    def start_supervision(self) -> bool:
+        """Queue the work that ends a block with secured rollups, unless that is done. Return whether it was due."""
+        is_due, self._is_supervision_due = self._is_supervision_due, False
+        if is_due:
+            self.paused = self._supervisor.end_block()
+        return is_due
+
     @property
     def decided(self) -> Sequence[DecidedItem]:
         """The items decided in this block so far, in order of decision."""
@@ -235,7 +245,7 @@ class Coordinator:
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
         if not is_decrypted:
             system_state.consume_sequence(self._system, bundle)
-        for rollup, gas in bundle.declared_gas.items():
+        for rollup, gas in compute_budgeted_gas(bundle, self._config.security.rollups).items():
             gas_budget.spend_gas(
                 self._system, rollup, gas, self._block.time_ms, self._config.get_gas_parameters(rollup)
             )
@@ -279,6 +289,8 @@ class Coordinator:
                 outcome = BundleOutcome(Status.ABORT, reason, pays_full_fee=True)
             else:
                 self.controller.control = control
+        if outcome is COMMIT and bundle.is_upload and (reason := self._supervisor.apply_part(bundle)):
+            outcome = BundleOutcome(Status.ABORT, reason, pays_full_fee=True)
         self._decisions.add_independent(bundle, (self._block.height, index), outcome, fee, evaluation)
         return ItemResult(index, bundle.id, outcome.status, outcome.reason, fee)
 
@@ -330,7 +342,7 @@ class Coordinator:
         entry, outcome = listed.entry, COMMIT
         if not isinstance(entry, Deposit):
             inbox.record_notice(self._system, entry, self._config.first_l1_epoch)
-        elif entry.gwei and entry.rollup in self._config.balance_rollups:
+        elif entry.gwei and self._takes_delivery(entry):
             message = entry.to_message(listed.index)
             self._system.add(reserves.make_in_transit_key(ETHER), entry.gwei)
             return self._start_delivery(index, self._table.make_delivery_item(message, self._block, index), message)
@@ -343,6 +355,11 @@ class Coordinator:
             outcome = inbox.BAD_DESTINATION
         self._decisions.add_entry(listed.id, (self._block.height, index), outcome)
         return ItemResult(index, listed.id, outcome.status, outcome.reason, 0)
+
+    def _takes_delivery(self, deposit: Deposit) -> bool:
+        secured = self._config.security.rollups.get(deposit.rollup)
+        is_secured_evm = secured is not None and secured.has_builtin_evm
+        return deposit.evm_address is not None if is_secured_evm else deposit.rollup in self._config.balance_rollups
 
     def _start_delivery(self, index: int, item: PendingItem, message: CrossRollupMessage) -> ItemResult:
         if item.is_ready:
@@ -393,11 +410,13 @@ class Coordinator:
 
     def check_attestation(self, attestation: Attestation) -> Rejection | None:
         """Return a rejection if a certificate of the attestation would have no effect as the next item."""
+        if isinstance(attestation, Assertion):
+            return self._supervisor.check_assertion(attestation)
         return certificates.check_attestation(attestation, self._table, self._system, self._block.height)
 
     def _apply_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
         attestation = certificate.attestation
-        rejection = self.check_attestation(attestation)
+        rejection = self.check_attestation(attestation) or self._supervisor.admit_certificate(certificate)
         if rejection is None:
             self.runner.on_certificate(certificate)
             match attestation:
@@ -406,8 +425,9 @@ class Coordinator:
                 case HeartbeatAttestation(rollup):
                     # mutant: suspension_not_lifted
                     system_state.set_suspension(self._system, rollup, 0)
-                case RootAttestation():
-                    self.certified_entries[attestation.rollup] = certificates.record_roots(attestation, self._system)
+                case RootAttestation(rollup):
+                    is_secured = rollup in self._config.security.rollups
+                    self.certified_entries[rollup] = certificates.record_roots(attestation, self._system, is_secured)
         return rejection
 
     # Decisions
@@ -473,8 +493,19 @@ class Coordinator:
     ) -> None:
         item.status = outcome.status
         self._record_change(item)
+        for rollup, context in self._supervisor.contexts.items():
+            if rollup in item.participants:
+                self._record_step(item.participants[rollup], context)
         self._decisions.add(item, outcome, fee, outputs)
         self._notify_dependents(item)
+
+    def _record_step(self, participant: Participant, context: RollupContext) -> None:
+        """Forget the signers of a decided item on a secured rollup, and make the item a step if it has committed."""
+        signers = {key: bonds.pop_signers(self._system, each) for key, each in participant.certificates.items()}
+        if participant.item.status is Status.COMMIT:
+            step = participant.make_step()
+            segment = segments.add_step(context, step, signers.get(participant.final_assumption or ZERO_DIGEST, 0))
+            self.runner.run_step(participant, step, segment)
 
     def _record_change(self, item: PendingItem) -> None:
         """Note which external rollups a decision has changed, so that their executors know it after state sync."""

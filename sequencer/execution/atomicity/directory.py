@@ -14,7 +14,6 @@ from __future__ import annotations
 from msgspec import structs
 
 from sequencer.execution.atomicity.stake_operations import parse_encoded
-from sequencer.execution.atomicity.system_state import BURNED_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.chain.block import BlockHeader
@@ -38,7 +37,7 @@ from sequencer.protocol.chain.directory import (
 from sequencer.protocol.chain.genesis import MAX_ROLLUPS, Genesis, Rollup
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX, decode, encode
-from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
 from sequencer.protocol.parameters import MAX_STATE_BYTES
 from sequencer.protocol.primitives import Epoch, RollupId

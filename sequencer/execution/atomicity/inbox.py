@@ -13,13 +13,12 @@ from dataclasses import replace
 from msgspec import structs
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
-from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY
 from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items import inbox
-from sequencer.protocol.items.assets import make_withdrawn_key
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_withdrawn_key
 from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze
 from sequencer.protocol.items.item import CertifiedSegment
 from sequencer.protocol.items.outcome import Reason, Rejection, Status

@@ -15,6 +15,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
+from sequencer.execution.security.supervisor import NO_SECURED_ROLLUPS, SecurityConfig
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import Status
@@ -61,6 +62,7 @@ class ExecutionConfig:
     """The system operations that register rollups and set executors' keys (A51, A52)."""
     client_rollups: Collection[RollupId] = ()
     """The rollups that an execution client runs (A38)."""
+    security: SecurityConfig = NO_SECURED_ROLLUPS
     is_forced: bool = False
     """Whether these are the settings for forced items (B8)."""
 

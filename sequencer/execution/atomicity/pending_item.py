@@ -15,14 +15,15 @@ from typing import TypeAlias
 
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.atomicity.state_quota import Growth
-from sequencer.execution.messaging.deliveries import NO_SENDS, count_sends, make_credit_key
+from sequencer.execution.messaging.deliveries import NO_SENDS, make_credit_key
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.steps import Step
 from sequencer.protocol.primitives import Digest, Height, RollupId
-from sequencer.vm.evaluation import Evaluation
+from sequencer.vm.evaluation import Evaluation, select_outputs
 from sequencer.vm.interface import VM, BlockContext, LegFailure, Outputs
 
 Access: TypeAlias = Mapping[str, AccessMode] | None
@@ -139,6 +140,14 @@ class Participant:
         """Whether something other than this rollup's own executors can keep the item pending here (A25)."""
         return not self.is_external or self.item.has_deps or self.item.is_mixed or self.find_partner() is not None
 
+    def make_step(self) -> Step:
+        """Return the step that a committed item is on a secured rollup (W2)."""
+        item = self.item
+        if item.bundle is None:
+            return Step(None, item.message)
+        names = item.bundle.inputs.get(self.rollup, ()) if item.has_references else ()
+        return Step(item.bundle, None, *item.context, select_outputs(names, item.outputs))
+
     def make_record(self) -> ParticipantRecord:
         """Return an immutable record of the current state."""
         ancestors = tuple(
@@ -204,7 +213,7 @@ class PendingItem:
         """The amount withheld from the payer's fee balance until the decision (A17)."""
         self.outputs: dict[int, Outputs] = {}
         """The outputs known so far, by leg index. Collected only if the bundle has references (A15)."""
-        self.sends = NO_SENDS if bundle is None else count_sends(bundle)
+        self.sends = NO_SENDS
         """The number of messages that the bundle sends if it commits, by source rollup (A19)."""
         self.has_references = bundle is not None and bundle.has_references
         self.progress_at_last_run: tuple[int, int] | None = None

@@ -23,6 +23,7 @@ from sequencer.execution.atomicity.key_fee import compute_deposit
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
+from sequencer.execution.messaging.deliveries import count_sends
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.fees import compute_max_fee
@@ -141,6 +142,7 @@ class PendingTable:
 
     def __init__(self, config: ExecutionConfig) -> None:
         self._config = config
+        self._secured = config.security.rollups
         self._tracers = {
             rollup: config.vm_factories[rollup](StateTree())
             for rollup, external in config.is_external.items()
@@ -166,7 +168,7 @@ class PendingTable:
 
     def is_independent(self, bundle: Bundle) -> bool:
         """Return whether the bundle certainly has nothing to wait for. This check ignores keys to be fast."""
-        if bundle.decide_within or bundle.declared_gas:
+        if bundle.decide_within or bundle.declared_gas or bundle.legs[0].rollup in self._secured:
             return False
         if not self.items:
             return True
@@ -176,6 +178,7 @@ class PendingTable:
     def make_bundle_item(self, bundle: Bundle, context: BlockContext, index: int) -> PendingItem:
         """Build the item for a bundle without adding it to the table."""
         item = PendingItem(bundle, None, context, index)
+        item.sends = count_sends(bundle, self._secured)
         for rollup in bundle.rollups:
             self._add_participant(item, rollup)
         return item
@@ -188,7 +191,8 @@ class PendingTable:
 
     def make_participant(self, item: PendingItem, rollup: RollupId) -> Participant:
         """Build the item's state on one rollup, without ancestors."""
-        access = compute_access(item, rollup, self._tracers.get(rollup))
+        # The size of a witness depends on the whole state, so steps must run in the order of the log (W2).
+        access = None if rollup in self._secured else compute_access(item, rollup, self._tracers.get(rollup))
         participant = Participant(item, rollup, self.rollups[rollup].is_external, access)
         if item.bundle is not None:
             participant.runs_last = rollup in self._config.evm_rollups
@@ -327,6 +331,7 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
         for stored in record.participants:
             _restore_participant(table, item, stored)
         if record.bundle is not None and record.status is Status.PENDING:
+            item.sends = count_sends(record.bundle, config.security.rollups)
             item.held_fee = compute_max_fee(record.bundle, config.parameters) + compute_deposit(item, config)
             pending_deps = [dep for dep in record.bundle.deps if table.get_undecided(dep) is not None]
             # The remaining deps have committed, because a failed dep would have aborted the bundle.

@@ -18,16 +18,19 @@ from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.state_quota import Growth, measure_growth
 from sequencer.execution.messaging.deliveries import apply_delivery
+from sequencer.execution.security.step_log import LoggedStep
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import InvariantViolation
-from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation
+from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, Verdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.steps import Step
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.client.vm import ClientVM
-from sequencer.vm.evaluation import NO_OUTPUTS, Evaluation, evaluate, make_rollup_result
+from sequencer.vm.evaluation import NO_OUTPUTS, Evaluation, RollupResult, evaluate, make_rollup_result
 from sequencer.vm.interface import VM, BlockContext, Outputs
+from sequencer.vm.steps import StepVM
 
 
 class TentativeRun(Struct, frozen=True):
@@ -160,14 +163,30 @@ class BundleRunner:
                 raise InvariantViolation(f"bundle {item.id.hex()} failed on commit although all its verdicts were YES")
         exported: list[Outputs | None] = [None] * len(bundle.legs) if run is None else run.evaluation.outputs
         for participant in item.participants.values():
-            if participant.is_external and self.is_local(participant.rollup):
+            if participant.is_external and self._runs_legs(participant.rollup):
                 self._commit_external(item, bundle, participant, exported)
         return exported
+
+    def _runs_legs(self, rollup: RollupId) -> bool:
+        """Return whether this node executes the rollup, and does so without `run_step`."""
+        return self.is_local(rollup) and not isinstance(self._vms[rollup], StepVM)
+
+    def run_step(self, participant: Participant, step: Step, segment: int) -> None:
+        """Apply and log a step if this node executes its rollup. A false YES is a dispute, but freezes nothing (W2)."""
+        if not isinstance(vm := self._vms.get(participant.rollup), StepVM):
+            return
+        auditor, previous_root = self._auditors[participant.rollup], vm.current_root
+        result, failure, undo = vm.apply(step)
+        auditor.steps.add(segment, LoggedStep(step, result, tuple(undo.items()), previous_root))
+        participant.failure = failure
+        certified = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
+        if certified is not None and failure is not None:
+            auditor.check_verdict(certified, RollupResult(Verdict.NO, failure.reason, (), failure), is_committed=False)
 
     def deliver(self, message: CrossRollupMessage) -> dict[RollupId, int]:
         """Apply a delivery to whichever of its two rollups this node executes, and return their growth (A19)."""
         rollups = (message.destination,) if message.is_deposit else (message.source, message.destination)
-        vms = {rollup: self._vms[rollup] for rollup in rollups if self.is_local(rollup)}
+        vms = {rollup: self._vms[rollup] for rollup in rollups if self._runs_legs(rollup)}
         checkpoints = {rollup: vm.checkpoint() for rollup, vm in vms.items()}
         apply_delivery(vms, message)
         return {rollup: vm.get_growth_since(checkpoints[rollup]) for rollup, vm in vms.items()}

@@ -5,8 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY
-from sequencer.execution.atomicity.system_state import BURNED_KEY
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
 from sequencer.execution.staking.registry import register
@@ -17,7 +15,7 @@ from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.accusation import Accusation, Offence
-from sequencer.protocol.items.assets import make_fee_balance_key
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import ACCUSE, BOND, SET_KEYS, UNBOND, UNJAIL
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address
@@ -43,7 +41,8 @@ def make_stake_operations(rules: StakingRules) -> OperationTable:
 def _bond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     expect_count(arguments, 1)
     amount, system, account = parse_amount(arguments, 0), context.journal, context.signer
-    _check_allowed(rules, account)
+    if not rules.secured_rollups:  # Their executors' bonds are stake too, which earns no seat without keys (W5).
+        _check_allowed(rules, account)
     stake, balance = _read_unslashed(context), system.get_amount(make_fee_balance_key(account))
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
@@ -80,7 +79,7 @@ def _unjail(rules: StakingRules, context: LegContext, arguments: tuple[Value, ..
 
 def _accuse(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     accusation = Accusation(context.signer, parse_encoded(arguments, Offence))
-    if rejection := _slash_and_reward(context.journal, accusation, context.block, rules):
+    if rejection := slash(context.journal, accusation, context.block, rules):
         if rejection.reason is Reason.DUPLICATE:
             raise Revert("SLASHED", "an offender that still has stake", "already slashed")
         raise Revert("NOT_LIABLE", "a key that is liable for the epoch", f"a key that {rejection.detail}")
@@ -107,31 +106,20 @@ def parse_encoded(arguments: tuple[Value, ...], schema: object) -> Any:
         raise Revert("BAD_ARGUMENT", "a canonical encoding", str(error)) from None
 
 
-def _slash_and_reward(
-    system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
-) -> Rejection | None:
-    slashing = slash(system, accusation, block, rules)
-    if isinstance(slashing, Rejection):
-        return slashing
-    system.add(make_fee_balance_key(accusation.accuser), slashing.reward)
-    system.add(BURNED_KEY, slashing.amount - slashing.reward)
-    return None
-
-
 def apply_accusation(
     system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
 ) -> Rejection | None:
     """Apply an unsigned accusation. Its growth is counted but never refused, so a full state protects no offender."""
     checkpoint = system.checkpoint()
-    if rejection := _slash_and_reward(system, accusation, block, rules):
+    if rejection := slash(system, accusation, block, rules):
         return rejection
     system.add(SYSTEM_SIZE_KEY, sum(growth for growth in system.list_growth_since(checkpoint) if growth > 0))
     return None
 
 
-def pay_out_unbonded(system: Journal, time_ms: int, rules: StakingRules) -> None:
+def pay_out_unbonded(system: Journal, block: BlockContext, rules: StakingRules) -> None:
     """Return the stakes whose unbonding period is over to their fee balances (K4)."""
-    for account, amount, freed_bytes in release_stakes(system, time_ms, rules):
+    for account, amount, freed_bytes in release_stakes(system, block, rules):
         checkpoint = system.checkpoint()
         system.add(make_fee_balance_key(account), amount)
         system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)) - freed_bytes)

@@ -20,8 +20,18 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.state import make_account_key
-from sequencer.protocol.items.assets import WITHDRAWN_PREFIX, make_fee_balance_key
-from sequencer.protocol.items.bundle import SET_EXECUTOR, SET_EXIT, SET_KEYS, UNBOND, UNJAIL, WITHDRAW, Argument, Bundle
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, WITHDRAWN_PREFIX, make_fee_balance_key, make_size_key
+from sequencer.protocol.items.bundle import (
+    SET_EXECUTOR,
+    SET_EXIT,
+    SET_KEYS,
+    UNBOND,
+    UNJAIL,
+    UPLOAD,
+    WITHDRAW,
+    Argument,
+    Bundle,
+)
 from sequencer.protocol.items.fees import CHANNEL_BYTES, compute_prepaid_bytes
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -31,7 +41,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import VM
 
-EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL})
+EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL, UPLOAD})
 LARGE_WITHDRAWAL_GWEI = 1_000_000
 """0.001 ether. For each payee of this amount, an attacker loses the ether or pays for a claim on the L1."""
 SMALL_WITHDRAWAL_DIVISOR = 16
@@ -51,14 +61,6 @@ class Growth(NamedTuple):
     """The part of the total that needs no room."""
     small_withdrawals: int = 0
     """Another part of it, which needs no room unless the quota is far exceeded."""
-
-
-def make_size_key(namespace: RollupId) -> str:
-    """Return the system key that holds the size of a namespace."""
-    return f"state_bytes/{namespace}"
-
-
-SYSTEM_SIZE_KEY = make_size_key(SYSTEM_NAMESPACE)
 
 
 def measure_growth(vm: VM, checkpoint: int) -> Growth:

@@ -15,15 +15,14 @@ Its sequence number is a nonce from one of the payer's 16 counters, called chann
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY, Quotas, check_prepaid_room
-from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.execution.atomicity.state_quota import Quotas, check_prepaid_room
+from sequencer.protocol.items.assets import BURNED_KEY, SYSTEM_SIZE_KEY, make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.fees import CHANNEL_BYTES
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address, Height, RollupId
 from sequencer.protocol.state.journal import Journal
 
-BURNED_KEY = "burned"
 HELD_KEY = "held"
 
 

@@ -11,7 +11,7 @@ from collections.abc import Container
 from sequencer.execution.atomicity.stake_operations import make_stake_operations
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.items.assets import make_fee_balance_key
-from sequencer.protocol.items.bundle import CONTROL, PAY, SET_EXIT
+from sequencer.protocol.items.bundle import CONTROL, PAY, SET_EXIT, UPLOAD
 from sequencer.protocol.results.claims import EXIT_PREFIX
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import (
@@ -45,16 +45,16 @@ def set_exit(context: LegContext, arguments: tuple[Value, ...]) -> None:
     context.set(EXIT_PREFIX + context.signer.hex(), parse_payee(arguments, 0))
 
 
-def _mark_control(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """`control()` does nothing at its position. The `Controller` applies it at the end of the block (A44)."""
+def _do_nothing(context: LegContext, arguments: tuple[Value, ...]) -> None:
+    """The coordinator applies a test control or a part of an upload itself, once its fee is paid (A44, W8)."""
 
 
 class SystemVM(BuiltinVM):
     """Runs system operations on the journal in which the coordinator also records fees and sequence numbers."""
 
     def __init__(self, system: Journal, staking: StakingRules, directory_operations: OperationTable) -> None:
-        operations = {PAY: pay, SET_EXIT: set_exit, CONTROL: _mark_control, **make_stake_operations(staking)}
-        super().__init__({**operations, **directory_operations}, {}, system.base)
+        operations = {PAY: pay, SET_EXIT: set_exit, CONTROL: _do_nothing, UPLOAD: _do_nothing}
+        super().__init__({**operations, **make_stake_operations(staking), **directory_operations}, {}, system.base)
         self._journal = system
 
     def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:

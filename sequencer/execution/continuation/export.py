@@ -94,8 +94,12 @@ def make_export(
     """Export the engine's latest block, which `certificate` must certify. An executor passes its key.
 
     Raises:
-        LocalError: The executor has frozen its rollup, and so has no state to offer (A12).
+        LocalError: The executor has frozen its rollup, and so has no state to offer (A12), or the network has a
+            secured rollup, whose open steps a continuation could not inherit (W1).
     """
+    if engine.genesis.item_rules.securities:
+        remedy = "move its funds out with withdrawals or messages instead"
+        raise LocalError(f"a network with a secured rollup cannot be exported; {remedy}", check="export.secured")
     snapshot, signed = engine.capture_snapshot(), None
     started = {each.id for each in engine.genesis.rollups}
     for external in (each for each in snapshot.external_states if each.rollup in started):

@@ -14,7 +14,6 @@ from typing import TypeAlias
 from sequencer.execution.atomicity.inbox import make_forced_key
 from sequencer.execution.atomicity.pending_item import PendingItem
 from sequencer.execution.atomicity.pending_table import restore_table
-from sequencer.execution.atomicity.system_state import BURNED_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import make_execution_config
 from sequencer.execution.messaging.deliveries import make_credit_key, make_delivered_key
@@ -27,6 +26,7 @@ from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items import inbox
 from sequencer.protocol.items.assets import (
+    BURNED_KEY,
     FEE_BALANCE_PREFIX,
     OUTBOX_PREFIX,
     SEQUENCE_PREFIX,

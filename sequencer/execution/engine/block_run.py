@@ -156,7 +156,7 @@ class BlockRun:
             self.has_run_evm |= self._coordinator.paused is not None
         elif not self.has_all_items:
             work = self._apply_items(max_work)
-        elif self._coordinator.time_out_next():
+        elif self._coordinator.time_out_next() or self._coordinator.start_supervision():
             work = 1
         else:
             work, self._is_executed = 0, True
@@ -248,6 +248,7 @@ class BlockRun:
         if namespace == SYSTEM_NAMESPACE:
             writes = self._system.flush()
             self.states[namespace] = self._system.base
+            self._outboxes.apply_writes(namespace, writes)
         elif writes := self.vms[namespace].flush():
             self.states[namespace] = self.vms[namespace].snapshot()
             self._outboxes.apply_writes(namespace, writes)

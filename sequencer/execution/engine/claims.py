@@ -117,9 +117,12 @@ class _Collector:
         return total
 
     def read_system(self) -> Slices:
-        for count, entries in self._system.scan((EXIT_PREFIX, RESERVE_PREFIX, WITHDRAWN_PREFIX)):
+        exports = []
+        for count, entries in self._system.scan((EXIT_PREFIX, OUTBOX_PREFIX, RESERVE_PREFIX, WITHDRAWN_PREFIX)):
             for key, value in entries:
-                if isinstance(value, bytes):
+                if isinstance(value, bytes) and key.startswith(OUTBOX_PREFIX):
+                    exports.append(decode(value, CrossRollupMessage, key))
+                elif isinstance(value, bytes):
                     self._exits[key.removeprefix(EXIT_PREFIX)] = value
                 elif key.startswith(RESERVE_PREFIX):
                     _, rollup, asset = key.split("/")
@@ -127,6 +130,9 @@ class _Collector:
                 else:
                     self._add_withdrawal(SYSTEM_NAMESPACE, key.removeprefix(WITHDRAWN_PREFIX), value)
             yield count
+        for export in exports:  # Their payees are known only now.
+            self.add_message(export)
+            yield 1
 
     def add_message(self, message: CrossRollupMessage) -> None:
         """Add the recipient's claim. Its id does not change when the delivery is admitted."""

@@ -37,6 +37,8 @@ from sequencer.execution.engine.genesis_state import make_genesis_states, make_i
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
+from sequencer.execution.security.step_log import StepLog
+from sequencer.execution.security.supervisor import SecurityConfig
 from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.block import BlockHeader
@@ -54,6 +56,7 @@ from sequencer.protocol.items.inbox import ETHER_DEPOSITED_KEY
 from sequencer.protocol.items.item import CheckedItem, ClientItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Rejection
+from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Digest, Epoch, Height, RollupId
 from sequencer.protocol.results.claims import EpochClaims, compute_claims_root
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -76,6 +79,8 @@ def make_execution_config(
     genesis: Genesis, external_rollups: Collection[RollupId], vms: Mapping[str, VMDefinition]
 ) -> ExecutionConfig:
     """Read the execution settings from the genesis, and prepare the VMs of the rollups that this node executes."""
+    balance_rollups = frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup))
+    destinations = balance_rollups if genesis.l1 is None else balance_rollups | {L1_DESTINATION}
     return ExecutionConfig(
         {rollup.id: rollup.kind is RollupKind.EXTERNAL for rollup in genesis.rollups},
         {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups},
@@ -87,12 +92,15 @@ def make_execution_config(
         genesis.state_quotas,
         tuple(genesis.item_rules.evm_rollups.values()),
         frozenset(rollup.id for rollup in genesis.rollups if rollup.plugin is not None),
-        frozenset(rollup.id for rollup in genesis.rollups if has_balances(rollup)),
+        balance_rollups,
         0 if genesis.l1 is None else genesis.l1.first_epoch,
         genesis.is_development,
         {each.id: each.apply_gas_rate(genesis.parameters) for each in genesis.rollups if each.gas_per_second},
         make_directory_operations(genesis),
         frozenset(genesis.item_rules.client_rollups.values()),
+        SecurityConfig(
+            {each.id: each for each in genesis.rollups if each.is_secured}, genesis.parameters, destinations
+        ),
     )
 
 
@@ -204,7 +212,9 @@ class ExecutionEngine(ExecutedState):
         """The work of the items that were unresolved when the current block began."""
         self._dry_run_coordinator: tuple[Height, Coordinator] | None = None
         """A second coordinator and its height, which serves dry runs while the first executes a block."""
-        self.outboxes = OutboxTracker(version.states, config.is_external, self.height, self.get_system_value)
+        self.outboxes = OutboxTracker(
+            version.states, config.is_external, self.height, self.get_system_value, bool(config.security.rollups)
+        )
 
     def _make_coordinator(self) -> Coordinator:
         """Rebuild a coordinator from the latest version. It must `resume` before it executes a block."""
@@ -263,6 +273,10 @@ class ExecutionEngine(ExecutedState):
         """The certificates that contradict this node's execution of an external rollup, oldest first (A12)."""
         audited = (dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
         return (*audited, *self._client_disputes)
+
+    def get_step_log(self, rollup: RollupId) -> StepLog:
+        """Return the log of a secured rollup that this node executes. It runs ahead while a block is in progress."""
+        return self._auditors[rollup].steps
 
     def freeze(self, rollup: RollupId, subject: Digest, offence: str) -> None:
         """Freeze a rollup whose execution client contradicts the YES on a bundle or a certified block hash (A38).

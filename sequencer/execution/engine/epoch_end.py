@@ -15,6 +15,7 @@ from sequencer.protocol.codec import U64_MAX, decode, encode
 from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
 from sequencer.protocol.results.claims import AssetClaims, SumNode
 from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import BlockContext
 
 ETHER_CLAIMS_KEY = "ether_claims"
 """The root of the latest ether tree, which a node that restarts from a snapshot still needs for the L1 checkpoint."""
@@ -23,7 +24,7 @@ ETHER_CLAIMS_KEY = "ether_claims"
 def end_epoch(genesis: Genesis, closing: BlockHeader, system: Journal) -> None:
     """Elect the committee after the next one, and fix the next epoch's directory."""
     record_epoch_end(system, closing, elect(system, genesis, closing))
-    pay_out_unbonded(system, closing.time_ms, get_staking_rules(genesis))
+    pay_out_unbonded(system, BlockContext(closing.height, closing.time_ms), get_staking_rules(genesis))
     record_directory(system, genesis, closing)
 
 

@@ -16,7 +16,7 @@ from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.atomicity.state_quota import check_prepaid_room, make_size_key
+from sequencer.execution.atomicity.state_quota import check_prepaid_room
 from sequencer.execution.engine.evm_history import EvmHistory
 from sequencer.execution.engine.explanations import AncestorWait, ExplanationTable
 from sequencer.execution.engine.history import (
@@ -26,6 +26,8 @@ from sequencer.execution.engine.history import (
     StateVersion,
     VersionHistory,
 )
+from sequencer.execution.security.bonds import is_bonded
+from sequencer.execution.security.context import RollupContext
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
@@ -33,7 +35,7 @@ from sequencer.protocol.ethereum.block_inputs import BlockInputs
 from sequencer.protocol.ethereum.state import is_delegated, read_account, read_head
 from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.items import fees
-from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key, make_size_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.evm_bundle import (
     EVM_ACCOUNT_BYTES,
@@ -154,6 +156,18 @@ class ExecutedState:
     def is_suspended(self, rollup: RollupId) -> bool:
         """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13)."""
         return self._get_system_amount(system_state.make_suspended_key(rollup)) > 0
+
+    def make_security_context(self, rollup: RollupId) -> RollupContext:
+        """Return a secured rollup as the next block would find it. Nothing that is written there affects the engine."""
+        block = BlockContext(self.height + 1, self.time_ms + 1)
+        return self._config.security.make_context(rollup, Journal(self._latest.system), block)
+
+    def lacks_bond(self, rollup: RollupId, seat: int) -> bool:
+        """Return whether the rollup is secured and ignores the signatures of this seat (W5)."""
+        if (secured := self._config.security.rollups.get(rollup)) is None:
+            return False
+        accounts = secured.seat_accounts[seat : seat + 1]
+        return not any(is_bonded(self.get_system_value, each, self._config.parameters) for each in accounts)
 
     def get_state(self, rollup: RollupId) -> StateTree:
         """Return a rollup's latest state, which excludes the effects of pending items."""

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.messaging.reserves import make_genesis_reserves
-from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_stakes
+from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_bonds, map_genesis_stakes
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
-from sequencer.protocol.codec import U64_MAX
+from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.assets import FEE_BALANCE_PREFIX, make_fee_balance_key
+from sequencer.protocol.items.assets import FEE_BALANCE_PREFIX, make_fee_balance_key, make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.security.records import Progress, make_progress_key
 from sequencer.protocol.state.journal import measure_entry
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 from sequencer.vm.builtin.assets import verify_genesis_assets
@@ -31,12 +31,15 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
         entries = read_inherited_state(genesis, inherited_state)
         entries[SYSTEM_NAMESPACE] = deduct_stakes(genesis, entries)
     system = entries[SYSTEM_NAMESPACE]
-    if (supply := sum_fee_balances(system) + sum(map_genesis_stakes(genesis).values())) > U64_MAX:
+    stakes = map_genesis_stakes(genesis) | map_genesis_bonds(genesis)
+    if (supply := sum_fee_balances(system) + sum(stakes.values())) > U64_MAX:
         raise LocalError(f"genesis.fee_balances: the total with all stakes is {supply}, above the limit of {U64_MAX}")
     sizes = {each: sum(measure_entry(*entry) for entry in entries[each].items()) for each in genesis.state_quotas}
     system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
     system.update(make_genesis_stakes(genesis) + make_genesis_reserves(genesis))
     states = {rollup.id: make_initial_state(genesis, rollup, entries[rollup.id]) for rollup in genesis.rollups}
+    for rollup in genesis.item_rules.securities:
+        system[make_progress_key(rollup)] = encode(Progress(states[rollup].root, states[rollup].root))
     return {SYSTEM_NAMESPACE: build_tree(system.items()), **states}
 
 

@@ -13,12 +13,12 @@ apply deliveries. All bookkeeping is in the system state, so every node agrees o
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import TypeAlias
 
 from sequencer.execution.messaging import reserves
 from sequencer.protocol.crypto.merkle import compute_root
-from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.assets import make_balance_key, make_outbox_key
 from sequencer.protocol.items.bundle import SEND, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -80,6 +80,8 @@ def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection |
     # mutant: message_delivered_twice
     if read(make_delivered_key(message.id)) is not None:
         return Rejection(Reason.DELIVERED, "item.body.message", "was already delivered")
+    if read(make_outbox_key(message.id)) is not None:  # It is a final export (W7).
+        return None
     root = get_outbox_root(read, message.source, delivery.height)
     if root is None:
         detail = f"no outbox root of rollup {message.source} at height {delivery.height} is recorded"
@@ -102,7 +104,10 @@ def record_delivery(system: Journal, message: CrossRollupMessage, height: Height
     """Mark the message as delivered, so that later copies are rejected, and debit its source's reserve."""
     system.set(make_delivered_key(message.id), height)
     _change_in_flight(system, message.source, -1)
-    reserves.record_departure(system, message)
+    if system.get(export_key := make_outbox_key(message.id)) is None:
+        reserves.record_departure(system, message)
+    else:  # An export has left the reserve when it became final.
+        system.set(export_key, None)
 
 
 def apply_delivery(vms: Mapping[RollupId, VM], message: CrossRollupMessage) -> None:
@@ -118,9 +123,10 @@ def make_credit_key(message: CrossRollupMessage) -> str:
     return make_balance_key(message.asset, message.to)
 
 
-def count_sends(bundle: Bundle) -> Mapping[RollupId, int]:
-    """Count the bundle's `send` operations by source rollup."""
-    sources = [leg.rollup for leg in bundle.legs for operation in leg.operations if operation.name == SEND]
+def count_sends(bundle: Bundle, secured: Container[RollupId] = ()) -> Mapping[RollupId, int]:
+    """Count the bundle's `send` operations by source rollup. Those of a `secured` rollup count only once final (W7)."""
+    legs = (leg for leg in bundle.legs if leg.rollup not in secured) if bundle.send_count else ()
+    sources = [leg.rollup for leg in legs for operation in leg.operations if operation.name == SEND]
     return Counter(sources) if sources else NO_SENDS
 
 

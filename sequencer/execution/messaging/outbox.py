@@ -8,7 +8,7 @@ queries it for deliveries to submit.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -26,7 +26,7 @@ from sequencer.execution.messaging.deliveries import (
 from sequencer.execution.messaging.reserves import make_reserve_key
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.merkle import MerkleTree, compute_root
-from sequencer.protocol.items.assets import OUTBOX_PREFIX
+from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_outbox_key
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Rejection
@@ -124,8 +124,17 @@ class OutboxTracker:
         is_external: Mapping[RollupId, bool],
         height: Height,
         read_system: SystemReader,
+        has_exports: bool = False,
     ) -> None:
-        """Scan the `states` after `height` for messages. `read_system` must always read the latest finished block."""
+        """Scan the `states` after `height` for messages. `read_system` must always read the latest finished block.
+
+        `has_exports` says that the network has a secured rollup, whose messages wait in the system state (W7).
+        """
+        self._has_exports = has_exports
+        self._exports: defaultdict[RollupId, dict[Digest, None]] = defaultdict(dict)
+        """The ids of the released exports by source."""
+        for message_id, message in _find_messages(states[SYSTEM_NAMESPACE]) if has_exports else ():
+            self._put_export(message_id, message)
         self._outboxes = {
             rollup: Outbox(_find_messages(states[rollup])) for rollup in sorted(states) if rollup != SYSTEM_NAMESPACE
         }
@@ -141,10 +150,20 @@ class OutboxTracker:
             self._outboxes[rollup] = Outbox(())
 
     def apply_writes(self, rollup: RollupId, writes: Writes) -> None:
-        """Update a rollup's outbox from its committed writes."""
+        """Update a namespace's outbox from its committed writes."""
+        if rollup == SYSTEM_NAMESPACE and not self._has_exports:
+            return
+        put = self._put_export if rollup == SYSTEM_NAMESPACE else self._outboxes[rollup].put
         for key, value in writes.items():
             if key.startswith(OUTBOX_PREFIX):
-                self._outboxes[rollup].put(_read_id(key), value if isinstance(value, bytes) else None)
+                put(_read_id(key), value if isinstance(value, bytes) else None)
+
+    def _put_export(self, message_id: Digest, message: bytes | None) -> None:
+        if message is None:
+            for ids in self._exports.values():
+                ids.pop(message_id, None)
+        else:
+            self._exports[decode(message, CrossRollupMessage, "export").source][message_id] = None
 
     def close_height(self, height: Height, system: Journal) -> None:
         """End a block and record the changed roots. Those of external rollups are recorded by certificates instead."""
@@ -162,11 +181,12 @@ class OutboxTracker:
 
         A message whose delivery is admitted but still pending is omitted, although it is still in the outbox.
         """
-        return {
+        undelivered = {
             source: ids
             for source, outbox in self._outboxes.items()
             if (ids := list(filter(self._needs_delivery, outbox.message_ids)))
         }
+        return undelivered | {source: list(ids) for source, ids in self._exports.items() if ids}
 
     def get_in_flight(self, source: RollupId) -> int:
         """Return the number of messages from `source` that are reserved or sent but not yet delivered."""
@@ -183,6 +203,8 @@ class OutboxTracker:
         """Build a delivery against the latest recorded root, or return None if that is impossible or unnecessary."""
         if not self._needs_delivery(message_id):
             return None
+        if isinstance(export := self._read(make_outbox_key(message_id)), bytes):
+            return MessageDelivery(decode(export, CrossRollupMessage, "export"), 0, MerklePath(0, 0, ()))
         height = get_latest_root_height(self._read, source)
         root = None if height is None else get_outbox_root(self._read, source, height)
         if height is None or root is None:

@@ -17,8 +17,8 @@ from collections.abc import Mapping
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.assets import sum_assets
-from sequencer.protocol.items.bundle import Bundle, OutputReference
-from sequencer.protocol.items.bundle_checks import BURN, MINT, get_asset_and_amount
+from sequencer.protocol.items.bundle import BURN, MINT, Bundle, OutputReference
+from sequencer.protocol.items.bundle_checks import get_asset_and_amount
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal

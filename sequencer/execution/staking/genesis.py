@@ -1,4 +1,4 @@
-"""The stakes and registrations of the genesis validators (K1)."""
+"""The stakes and registrations of the genesis validators, and the bonds of the genesis executors (K1, W5)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,18 @@ def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
     return {each.account: each.power * genesis.parameters.stake_unit for each in genesis.committee.validators}
 
 
+def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
+    """Return the bonded stake of each account that owns a seat of a secured rollup."""
+    accounts = (account for rollup in genesis.rollups if rollup.is_secured for account in rollup.seat_accounts)
+    return dict.fromkeys(accounts, genesis.parameters.executor_bond)
+
+
 def make_genesis_stakes(genesis: Genesis) -> list[tuple[str, StateValue]]:
     """Return the initial staking records."""
     validators, unit = genesis.committee.validators, genesis.parameters.stake_unit
-    stakes = map_genesis_stakes(genesis)
-    entries: dict[str, StateValue] = {ledger.STAKED_KEY: sum(stakes.values())}
+    stakes, bonds = map_genesis_stakes(genesis), map_genesis_bonds(genesis)
+    entries: dict[str, StateValue] = {ledger.STAKED_KEY: sum(stakes.values()) + sum(bonds.values())}
+    entries.update((ledger.make_stake_key(account), ledger.Stake(bond).to_bytes()) for account, bond in bonds.items())
     entries[ledger.VALIDATOR_IDS_KEY] = len(validators)
     for validator in validators:
         account = validator.account

@@ -1,4 +1,4 @@
-"""Take the stake of a validator that has equivocated (K3). `check_item` has already verified the signatures.
+"""Take the stake of a validator that has equivocated (K3), or of an executor that has signed a false result (W5).
 
 slashing/<index>   a `Slashing`
 slashings          their number; an account is slashed at most once
@@ -13,6 +13,7 @@ from sequencer.execution.staking.unbonding import StakingRules, is_liability_ove
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence
+from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import Address, Epoch, Height
 from sequencer.protocol.state.journal import Journal
@@ -30,16 +31,17 @@ class Slashing(WireStruct, frozen=True):
     rule: str
     """The id of the rule that defines the offence, such as "X1"."""
     epoch: Epoch
-    """The epoch of the offence."""
+    """The epoch of a validator's offence, or that in which an executor was slashed."""
     height: Height
-    """The block that ordered the accusation."""
+    """The block that took the stake."""
     amount: U64
-    accuser: Address
+    accuser: Address | None
+    """None for the signer of a void step's YES, whom nobody has to accuse (W7)."""
 
     @property
     def reward(self) -> int:
         """The part of `amount` that the accuser receives. The rest is burned."""
-        return self.amount // REWARD_DIVISOR
+        return 0 if self.accuser is None else self.amount // REWARD_DIVISOR
 
 
 def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: StakingRules) -> Address | Rejection:
@@ -55,21 +57,37 @@ def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: Stakin
     return record.account
 
 
-def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules) -> Slashing | Rejection:
-    """Remove all of the offender's stake, or change nothing. The caller pays the reward and burns the rest."""
+def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules) -> Rejection | None:
+    """Take the stake of an accused validator, or change nothing. `check_item` has verified the signatures."""
     offence = accusation.offence
     account = find_offender(system.get, offence, block.time_ms, rules)
     if isinstance(account, Rejection):
         return account
+    take_stake(system, account, offence.rule, offence.epoch, accusation.accuser, block, rules.stake_unit)
+    return None
+
+
+def take_stake(
+    system: Journal,
+    account: Address,
+    rule: str,
+    epoch: Epoch | None,
+    accuser: Address | None,
+    block: BlockContext,
+    stake_unit: int,
+) -> None:
+    """Remove all of an account's stake, pay the reward and burn the rest. An `epoch` of None is the current one."""
     stake = ledger.read_stake(system.get, account)
-    amount = stake.bonded + stake.unbonding
-    slashing = Slashing(account, offence.rule, offence.epoch, block.height, amount, accusation.accuser)
+    epoch = system.get_amount(ledger.EPOCH_KEY) if epoch is None else epoch
+    slashing = Slashing(account, rule, epoch, block.height, stake.bonded + stake.unbonding, accuser)
     system.set(ledger.make_stake_key(account), ledger.Stake(is_slashed=True).to_bytes())
-    system.add(ledger.STAKED_KEY, -amount)
-    update_candidate(system, account, rules.stake_unit)
+    system.add(ledger.STAKED_KEY, -slashing.amount)
+    update_candidate(system, account, stake_unit)
     system.set(f"slashing/{system.get_amount(SLASHINGS_KEY)}", encode(slashing))
     system.add(SLASHINGS_KEY, 1)
-    return slashing
+    if accuser is not None:
+        system.add(make_fee_balance_key(accuser), slashing.reward)
+    system.add(BURNED_KEY, slashing.amount - slashing.reward)
 
 
 def read_slashings(read: ReadState, start: int, limit: int) -> list[Slashing]:

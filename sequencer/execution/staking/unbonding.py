@@ -22,9 +22,11 @@ from sequencer.execution.staking.ledger import (
 )
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.records import is_liable
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.builtin.context import Revert
+from sequencer.vm.interface import BlockContext
 
 UNBONDING_EPOCHS = 3
 """Stake is held for this many epochs after its last service, so that a halt cannot use up the period."""
@@ -40,13 +42,15 @@ class StakingRules(NamedTuple):
     has_l1: bool
     allowed_accounts: frozenset[Address] | None = None
     """The accounts that may bond stake and register keys, or None if all may."""
+    secured_rollups: tuple[RollupId, ...] = ()
 
 
 def get_staking_rules(genesis: Genesis) -> StakingRules:
     """Return a network's rules."""
     parameters, others = genesis.parameters, genesis.allowed_validators
     allowed = None if others is None else frozenset((*others, *(each.account for each in genesis.committee.validators)))
-    return StakingRules(parameters.stake_unit, parameters.unbonding_ms, genesis.l1 is not None, allowed)
+    secured = tuple(genesis.item_rules.securities)
+    return StakingRules(parameters.stake_unit, parameters.unbonding_ms, genesis.l1 is not None, allowed, secured)
 
 
 class Release(NamedTuple):
@@ -80,7 +84,7 @@ def start_unbonding(system: Journal, account: Address, amount: int) -> None:
     system.set(make_stake_key(account), Stake(stake.bonded - amount, stake.unbonding + amount, end_epoch).to_bytes())
 
 
-def release_stakes(system: Journal, time_ms: int, rules: StakingRules) -> list[Release]:
+def release_stakes(system: Journal, block: BlockContext, rules: StakingRules) -> list[Release]:
     """Visit the head of the queue after an election, and return the accounts whose unbonding is complete."""
     head, epoch, releases = system.get_amount(_HEAD_KEY), system.get_amount(EPOCH_KEY), []
     end = min(system.get_amount(_TAIL_KEY), head + MAX_VISITS_PER_EPOCH)
@@ -89,14 +93,16 @@ def release_stakes(system: Journal, time_ms: int, rules: StakingRules) -> list[R
         assert isinstance(account, bytes)
         system.set(key, None)
         stake = read_stake(system.get, account)
-        if stake.is_slashed or is_liability_over(system.get, stake, time_ms, rules):
+        # mutant: liable_bond_released
+        has_open_steps = any(is_liable(system.get, rollup, account, block.height) for rollup in rules.secured_rollups)
+        if stake.is_slashed or (is_liability_over(system.get, stake, block.time_ms, rules) and not has_open_steps):
             releases.append(Release(account, stake.unbonding, measure_entry(key, account)))
             system.add(STAKED_KEY, -stake.unbonding)
             stake = Stake(stake.bonded, is_slashed=stake.is_slashed)
         else:
             _enqueue(system, account)
             if not stake.ended_ms and epoch >= stake.end_epoch:
-                stake = stake._replace(ended_ms=time_ms)
+                stake = stake._replace(ended_ms=block.time_ms)
         system.set(make_stake_key(account), stake.to_bytes())
     system.set(_HEAD_KEY, end)
     return releases

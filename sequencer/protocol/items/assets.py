@@ -18,9 +18,11 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER
-from sequencer.protocol.primitives import Address, Digest, StateValue
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, RollupId, StateValue
 
 FEE_BALANCE_PREFIX = "deposit/"
+BURNED_KEY = "burned"
+"""The system key of the total of all fees paid."""
 SEQUENCE_PREFIX = "sequence/"
 BALANCE_PREFIX = "balance/"
 POOL_PREFIX = "pool/"
@@ -37,6 +39,14 @@ def make_sequence_key(payer: Address, channel: int) -> str:
 def make_fee_balance_key(payer: Address) -> str:
     """Return the key of the balance from which a payer's fees are taken."""
     return FEE_BALANCE_PREFIX + payer.hex()
+
+
+def make_size_key(namespace: RollupId) -> str:
+    """Return the system key that holds the size of a namespace."""
+    return f"state_bytes/{namespace}"
+
+
+SYSTEM_SIZE_KEY = make_size_key(SYSTEM_NAMESPACE)
 
 
 def make_balance_key(asset: str, address: Address) -> str:

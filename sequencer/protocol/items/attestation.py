@@ -24,6 +24,7 @@ from sequencer.protocol.errors import DecodeError, LocalError, PeerError
 from sequencer.protocol.items.bundle import MAX_OPERATIONS_PER_LEG, Identifier
 from sequencer.protocol.items.leaves import LegIndex
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Applied, StepResult
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest, Epoch, Height, RollupId, Signature
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
@@ -50,6 +51,7 @@ class AttestationKind(enum.IntEnum):
     VERDICT = 2
     HEARTBEAT = 3
     ROOT = 4
+    ASSERTION = 10
 
 
 class Verdict(enum.IntEnum):
@@ -122,7 +124,23 @@ class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value)
             raise DecodeError("resolved_height", "must be at most height")
 
 
-Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation
+class Assertion(_Attestation, frozen=True, tag=AttestationKind.ASSERTION.value):
+    """The results of one segment's steps on an optimistic rollup. A false one costs its signers their stake (W10)."""
+
+    KIND = AttestationKind.ASSERTION
+    height: Height
+    """The height at which it was signed, which lets executors sign it anew. Execution ignores it."""
+    segment: U64
+    start_root: Digest
+    results: Annotated[tuple[StepResult, ...], Meta(min_length=1, max_length=MAX_SEGMENT_STEPS)]
+
+    def get_root(self, count: int) -> Digest:
+        """Return the asserted state root after the first `count` steps."""
+        roots = (each.root for each in reversed(self.results[:count]) if isinstance(each, Applied))
+        return next(roots, self.start_root)
+
+
+Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation | Assertion
 
 
 def attestation_from_fields(kind: int, fields: tuple[object, ...], path: str) -> Attestation:

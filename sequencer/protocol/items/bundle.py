@@ -71,6 +71,8 @@ SET_EXIT = "set_exit"
 CONTROL = "control"
 """The system operation control(), which marks a test control (A44)."""
 
+UPLOAD = "upload"
+"""The system operation upload(size, offset), whose leg has a part of a challenge or proof as its entry (W8)."""
 DECRYPT = "decrypt"
 """The system operation decrypt(gas), which marks an encrypted bundle (H4)."""
 CIPHERTEXT_BYTES_PER_WORK = 128
@@ -80,6 +82,10 @@ TRANSACT = "transact"
 GAS_PER_WORK = 8_000
 """Hostile code takes about 0.5 ms for this much gas, which is somewhat longer than a built-in transfer takes."""
 
+BURN = "burn"
+"""The operation burn(asset, amount), which debits the leg's signer."""
+MINT = "mint"
+"""The operation mint(asset, to, amount). Paired with a burn, it moves an asset between rollups atomically."""
 WITHDRAW = "withdraw"
 """The operation withdraw(payee, amount), which moves ether to the L1 (B6)."""
 SEND = "send"
@@ -341,6 +347,12 @@ class Bundle(WireStruct, frozen=True, dict=True):
         """Whether this is a system item that carries a test control (A44)."""
         leg = self.legs[0]
         return leg.rollup == SYSTEM_NAMESPACE and bool(leg.operations) and leg.operations[0].name == CONTROL
+
+    @property
+    def is_upload(self) -> bool:
+        """Whether this is a system item that carries a part of an upload (W8)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and bool(leg.operations) and leg.operations[0].name == UPLOAD
 
     @property
     def value(self) -> int:

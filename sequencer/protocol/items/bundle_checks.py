@@ -12,6 +12,8 @@ from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import ExecutorSet, ItemRules
 from sequencer.protocol.items.bundle import (
+    BURN,
+    MINT,
     TRANSACT,
     Argument,
     Bundle,
@@ -25,13 +27,9 @@ from sequencer.protocol.items.bundle import (
 from sequencer.protocol.items.control import check_control
 from sequencer.protocol.items.encrypted_bundle import MAX_CIPHERTEXTS
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.secured_bundle import check_part, check_secured_legs
 from sequencer.protocol.items.wrapper import check_wrapper
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
-
-BURN = "burn"
-"""The operation burn(asset, amount), which debits the leg's signer."""
-MINT = "mint"
-"""The operation mint(asset, to, amount). Paired with a burn, it moves an asset between rollups atomically."""
 
 _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 """Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
@@ -54,13 +52,16 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
     if bundle.is_control:
         return _check_system_item(bundle) or check_control(bundle, rules)
+    if bundle.is_upload:
+        return _check_system_item(bundle) or check_part(bundle, rules)
     for index, leg in enumerate(bundle.legs):
         if (leg.entries or leg.rollup in rules.chain_ids) and (detail := _check_leg_format(leg, rules)):
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].{detail[0]}", detail[1])
-    if bundle.declared_gas:
-        wrapper = check_wrapper(bundle, rules)
-        if isinstance(wrapper, Rejection) or wrapper.is_plain:
-            return wrapper if isinstance(wrapper, Rejection) else None
+    wrapper = check_wrapper(bundle, rules) if bundle.declared_gas else None
+    if isinstance(wrapper, Rejection):
+        return wrapper
+    if wrapper is not None and wrapper.is_plain:
+        return check_secured_legs(bundle, wrapper, rules)
     if SYSTEM_NAMESPACE in bundle.rollups:
         return _check_system_item(bundle) or _check_references(bundle)
     if rules.embedded_rollups.issuperset(bundle.rollups):
@@ -74,6 +75,7 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
         or _check_legs(bundle)
         or _check_cycles(bundle, rules.executor_sets)
         or _check_access(bundle, rules)
+        or check_secured_legs(bundle, wrapper, rules)
     )
 
 
@@ -125,7 +127,8 @@ def _check_external(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     for index, leg in enumerate(bundle.legs):
         if leg.rollup not in rules.embedded_rollups and leg.rollup not in rules.executor_sets:
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].rollup", f"{leg.rollup} does not exist")
-    if bundle.decide_within < rules.min_decide_within:
+    may_escape = len(bundle.rollups) == 1 and bundle.rollups[0] in rules.securities and not bundle.deps
+    if bundle.decide_within < rules.min_decide_within and (bundle.decide_within or not may_escape):
         detail = f"must be at least {rules.min_decide_within} with an external rollup, got {bundle.decide_within}"
         return Rejection(Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", detail)
     return None

@@ -50,6 +50,7 @@ from sequencer.protocol.items.evm_bundle import (
 from sequencer.protocol.items.fees import compute_max_fee
 from sequencer.protocol.items.inbox import INBOX_KIND, ForcedItem, InboxItem, ListedEntry, Segment
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS, Parameters
 from sequencer.protocol.primitives import ChannelKey, Digest, Epoch, Expiry, Height, Nonce, PublicKey, Signature
 from sequencer.protocol.signing import decode_signers
@@ -66,6 +67,7 @@ class ItemKind(enum.IntEnum):
     EVM_BUNDLE = EVM_BUNDLE_KIND
     INBOX = INBOX_KIND
     ACCUSATION = ACCUSATION_KIND
+    ASSERTION = AttestationKind.ASSERTION
 
 
 KINDS_WITH_LEGS = (ItemKind.BUNDLE, ItemKind.DELIVER, ItemKind.EVM_BUNDLE)
@@ -120,8 +122,12 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
 
     @property
     def demands(self) -> tuple[GasDemand, ...]:
-        """The gas that a wrapper declares for its legs, or an encrypted bundle for its plaintext."""
-        if declared := self.bundle.declared_gas:  # Its fees are not compared with the base fee before its legs run.
+        """The gas that the bundle takes from its rollups' budgets, or an encrypted bundle declares for its plaintext.
+
+        Only a bundle that comes from `check_item` knows which of its rollups are secured (W4).
+        """
+        # Its fees are not compared with the base fee before its legs run.
+        if declared := vars(self).get("budgeted_gas") or self.bundle.declared_gas:
             return tuple(GasDemand(rollup, gas, max_fee=U64_MAX) for rollup, gas in declared.items())
         gas = get_declared_gas(self.bundle) if self.bundle.is_encrypted else 0
         return (GasDemand(ENCRYPTED_BUDGET, gas),) if gas else ()
@@ -308,6 +314,8 @@ def check_item(
             rejection = check_bundle(signed.bundle, rules) or _check_signatures(signed, verifier)
             if rejection is None and signed.bundle.is_system:
                 rejection = _check_signed_argument(signed.bundle, rules, verifier)
+            if rejection is None and rules.securities:
+                vars(signed)["budgeted_gas"] = compute_budgeted_gas(signed.bundle, rules.securities)
             return rejection or signed
         if kind == ItemKind.EVM_BUNDLE:
             return check_evm_item(item, rules, plaintext_marker)
@@ -317,7 +325,7 @@ def check_item(
         if kind == ItemKind.ACCUSATION:
             accusation = decode(item, _AccusationItem, "item").body
             return accusation.offence.check("item.body.offence", rules, verifier) or accusation
-        if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT):
+        if kind in (ItemKind.VERDICTS, ItemKind.HEARTBEAT, ItemKind.ROOT, ItemKind.ASSERTION):
             certificate = decode_certificate_item(item)
             return check_certificate(certificate, rules, verifier) or certificate
         if kind == ItemKind.INBOX:

@@ -12,7 +12,7 @@ from dataclasses import asdict
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes
+from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes, PublishItems
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
 from sequencer.protocol.items.item import CheckedItem
@@ -126,18 +126,20 @@ class AttestationExchange:
         if self._engine.genesis is not self._genesis:
             self._follow_directory()
 
-    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | CallExecutionClient]:
+    def poll(self, lag: int, now: Instant) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided.
         """
-        effects: list[PublishExecutorVotes | CallExecutionClient] = []
+        effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
                 self._pool.on_votes(votes)
                 effects.extend(pack_votes(votes))
+            if self._attester.watcher is not None:
+                effects.extend(self._attester.watcher.poll(self._engine.height))
         if self.client is not None and (call := self.client.poll()) is not None:
             effects.append(CallExecutionClient(call))
         candidates = self._pool.drain_new_candidates()

@@ -1,8 +1,8 @@
 """Aggregate executor votes into certificates (A9, A14).
 
-An executor votes by signing an attestation: a verdict on a bundle, its rollup's roots or a heartbeat. If a rollup
-tolerates f_r Byzantine executors, f_r + 1 matching votes form a certificate. `AttestationExchange` feeds the pool and
-puts its certificates in the validator's lane.
+An executor votes by signing an attestation: a verdict on a bundle, its rollup's roots, a heartbeat or an
+assertion. If a rollup tolerates f_r Byzantine executors, f_r + 1 matching votes form a certificate.
+`AttestationExchange` feeds the pool and puts its certificates in the validator's lane.
 
 A verdict depends on an assumption about earlier bundles, so an executor may vote on one bundle several times. A
 certificate is a candidate for the log if it would take effect now, and either f_r + 1 executors still support it or the
@@ -21,6 +21,7 @@ from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.items.attestation import (
+    Assertion,
     Attestation,
     AttestationKind,
     ExecutorVote,
@@ -38,7 +39,7 @@ MAX_VOTES_PER_BUNDLE = 8
 MAX_VOTES_PER_EXECUTOR = 8_192
 """The limit on one executor's stored votes. The least recently received is evicted."""
 MAX_OUTPUTS_PER_EXECUTOR = 65_536
-"""The limit on leg outputs across one executor's stored votes. One vote can carry 1,024."""
+"""The limit on leg outputs and asserted results across one executor's stored votes. One vote can carry 1,024."""
 MAX_VERIFIED_PER_EXECUTOR = 2_048
 """The limit on one executor's verified votes per block. Further votes are dropped until they are republished."""
 MAX_EARLY_PER_EXECUTOR = MAX_VERIFIED_PER_EXECUTOR // 2
@@ -47,7 +48,7 @@ MAX_EARLY_PER_EXECUTOR = MAX_VERIFIED_PER_EXECUTOR // 2
 Such a vote may be early, but it may also be a replay of a vote on a bundle that was decided long ago.
 """
 RETENTION_HEIGHTS = 64
-"""Votes on roots and heartbeats are pruned after this many blocks."""
+"""Votes on anything but verdicts are pruned after this many blocks."""
 
 RollupBundle = tuple[RollupId, Digest]
 """A rollup id and a bundle id."""
@@ -66,6 +67,8 @@ class ExecutedStateView(Protocol):
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool: ...
 
     def get_deadline(self, item_id: Digest) -> Height | None: ...
+
+    def lacks_bond(self, rollup: RollupId, seat: int) -> bool: ...
 
 
 @dataclass(slots=True)
@@ -247,7 +250,7 @@ class AttestationPool:
     def _is_useful(self, vote: ExecutorVote) -> bool:
         """Return whether the vote is still relevant and within its executor's verification budget."""
         attestation = vote.attestation
-        if attestation.rollup == self._ignored_rollup:
+        if attestation.rollup == self._ignored_rollup or self._state.lacks_bond(attestation.rollup, vote.executor):
             return False
         max_verified = MAX_EARLY_PER_EXECUTOR if self._is_early(attestation) else MAX_VERIFIED_PER_EXECUTOR
         if self._verified[attestation.rollup, vote.executor] >= max_verified:
@@ -378,6 +381,8 @@ def _changes_prediction(attestation: Attestation) -> bool:
 
 
 def _count_outputs(attestation: Attestation) -> int:
+    if isinstance(attestation, Assertion):
+        return len(attestation.results)
     return len(attestation.outputs) if isinstance(attestation, VerdictAttestation) else 0
 
 

@@ -1,10 +1,11 @@
 """Sign and republish the attestations of an external rollup's executor (A9, A11-A14).
 
-`AttestationExchange` drives the attester, which signs three kinds of attestation:
+`AttestationExchange` drives the attester, which signs four kinds of attestation:
 
 * A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
 * The rollup's roots at checkpoints, which make its state and outgoing messages provable.
 * A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
+* An assertion on each segment of an optimistic rollup, as chosen by the `Watcher`.
 
 An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
 and they need no vote log to restart safely.
@@ -21,7 +22,7 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Security
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishExecutorVotes
@@ -42,6 +43,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR, MAX_VOTES_PER_BUNDLE
 from sequencer.replica.attestation.execution_session import ExecutionSession
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.attestation.watcher import Watcher
 
 REPUBLISH_HEIGHTS = 4
 """A verdict that has not reached the log is republished after this many blocks."""
@@ -82,6 +84,8 @@ class ExecutorStatus:
     """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
     client_error: str | None = None
     """Why the rollup's execution client is unavailable, until it has caught up again (A37)."""
+    watcher_error: str | None = None
+    """Why this node cannot challenge or assert on an optimistic rollup (W13)."""
 
 
 @dataclass(slots=True)
@@ -107,11 +111,13 @@ class Attester:
         has_client = identity.rollup in genesis.item_rules.client_rollups.values()
         self.client = ExecutionSession(engine, identity.rollup) if has_client else None
         """Set if an execution client runs the rollup."""
+        is_optimistic = genesis.item_rules.securities.get(identity.rollup) is Security.OPTIMISTIC
+        self.watcher = Watcher(identity.rollup, identity.signer) if is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_ROOTS_AGE_HEIGHTS)
         """Roots that lack the hash of the client's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}
         self._due: dict[AttestationKind, Attestation] = {}
-        """The latest roots and heartbeat that are waiting to be signed."""
+        """The latest roots, heartbeat and assertion that are waiting to be signed."""
         self._state_changed = True
         self._activity_height = engine.height
         """The latest height that decided an item or ordered anything other than roots."""
@@ -148,6 +154,7 @@ class Attester:
             not self._can_attest(),
             disputes[-1].describe(self._genesis) if disputes else contradiction,
             None if self.client is None else self.client.error,
+            None if self.watcher is None else self.watcher.problem,
         )
 
     def _can_attest(self) -> bool:
@@ -206,6 +213,8 @@ class Attester:
                 self._awaited_roots.append((self.client.sealed_number, due))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
+        if self.watcher is not None and (assertion := self.watcher.on_executed(self._engine)) is not None:
+            self._due[AttestationKind.ASSERTION] = assertion
 
     def sign_due_votes(self, certified: CertifiedVerdicts, verdicts_changed: bool) -> list[ExecutorVote]:
         """Return the new and republished votes to gossip.

@@ -29,6 +29,7 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.vm.evaluation import RollupResult, evaluate, make_rollup_result, select_outputs
 from sequencer.vm.interface import VM, BlockContext, Outputs
@@ -234,7 +235,11 @@ class Speculation:
 
     def _predict_status(self, prediction: Prediction, state: SpeculationPass) -> Status:
         """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16)."""
-        if prediction.entry.status is not Status.PENDING or Verdict.NO in prediction.verdicts.values():
+        if prediction.entry.status is not Status.PENDING:
+            return Status.ABORT
+        if is_escape(prediction.bundle, self._engine.genesis.item_rules.securities):
+            return Status.COMMIT  # If it fails, it is void and has no writes (W3).
+        if Verdict.NO in prediction.verdicts.values():
             return Status.ABORT
         open_rollups = [p.rollup for p in prediction.entry.participants if p.rollup not in prediction.verdicts]
         if prediction.bundle.decide_within and any(self._engine.is_suspended(rollup) for rollup in open_rollups):

@@ -28,6 +28,7 @@ class RollupRecovery:
         self.fetched, self._snapshot, self._rollup = fetched, restored.capture_snapshot(), config.executor.rollup
         (external,) = own.capture_snapshot().external_states
         self._state, self._audit = external.state, AuditRecord(external.audit.disputes)
+        self._steps = external.audit.steps
         self.requirement: StateRequirement | None = None
         """What to download, or None if the executor's own state is still that of the rollup."""
         if _has_started(restored, self._rollup):
@@ -55,8 +56,10 @@ class RollupRecovery:
         return StateRequirement(genesis.chain_id, rollup.id, first_height, restored.height, root, rollup.executor_set)
 
     def make_snapshot(self, downloaded: StateTree | None) -> bytes:
-        """Return the snapshot to install. It keeps the executor's disputes."""
-        external = ExternalSnapshot(self._rollup, self._state if downloaded is None else downloaded, self._audit)
+        """Return the snapshot to install. It keeps the executor's disputes, and its steps if it has missed none."""
+        external = ExternalSnapshot(self._rollup, downloaded, self._audit)
+        if downloaded is None:
+            external = ExternalSnapshot(self._rollup, self._state, replace(self._audit, steps=self._steps))
         return bytes(replace(self._snapshot, external_states=(external,)))
 
 

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 
 from sequencer.execution.atomicity.development.settings import SETTINGS_KEY, Clock, read_settings
 from sequencer.execution.atomicity.development.undo_log import UndoLog, make_reverted_key
-from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.items import control as controls
+from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.control import MAX_SECONDS, Control
 from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal

@@ -16,9 +16,9 @@ from typing import NamedTuple
 import msgpack
 
 from sequencer.execution.atomicity.development.settings import Clock
-from sequencer.execution.atomicity.state_quota import SYSTEM_SIZE_KEY
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.ethereum.state import read_bytes
+from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY
 from sequencer.protocol.primitives import RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 

@@ -6,13 +6,13 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from sequencer.api.encoding import to_hex
-from sequencer.execution.atomicity.state_quota import make_size_key
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.cross_chain import compute_alias
 from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.evm_bundle import ENCRYPTED_BUDGET
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE

@@ -1,0 +1,11 @@
+"""The rules that keep a secured rollup's funds safe from its own executors (W5-W12).
+
+`sequencer.protocol.security` defines the terms. The coordinator calls only `supervisor`, which uses the other modules:
+
+1. `bonds` decides whose signatures count, and slashes.
+2. `segments` hashes each committed step.
+3. `assertions` admits the results of a segment, and `challenges` replays a step that `uploads` has received.
+4. `finality` releases the exports of a segment.
+
+`step_log` is not part of the protocol. It holds what an executor needs in order to assert and to challenge.
+"""

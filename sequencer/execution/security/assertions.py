@@ -1,0 +1,102 @@
+"""Admit, drop and finalize the assertions of an optimistic rollup (W10, W11)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from sequencer.execution.messaging.deliveries import get_in_flight
+from sequencer.execution.security import bonds
+from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.finality import finalize_segment
+from sequencer.protocol.chain.genesis import Security
+from sequencer.protocol.codec import encode
+from sequencer.protocol.items.attestation import Assertion
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.steps import StepResult, Void
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.security.records import AssertionRecord, make_assertion_key, make_effect_key, read_assertion
+from sequencer.vm.evm.execution import Sliced
+
+MAX_OPEN_EFFECTS = 65_536
+"""Limit on a rollup's void steps and exports that are asserted, and neither final nor delivered."""
+MAX_EXCLUSIVE_MS = 60_000
+"""Executors alone may assert a segment for this long, or for one window if that is shorter."""
+
+
+def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection | None:
+    """Return a rejection unless the assertion is on the next segment and continues its predecessor."""
+    progress, path = context.progress, "item.body.attestation"
+    if context.rollup.security is not Security.OPTIMISTIC:
+        return Rejection(Reason.STALE, f"{path}.rollup", "is not an optimistic rollup")
+    if not assertion.segment == progress.asserted < progress.closed:
+        return Rejection(Reason.STALE, f"{path}.segment", "is not the first closed segment without an assertion")
+    # mutant: assertion_start_unchecked
+    if assertion.start_root != progress.asserted_root:
+        return Rejection(Reason.STALE, f"{path}.start_root", "is not the last root of the preceding assertion")
+    if len(assertion.results) != len(context.get_segment(assertion.segment).steps):
+        return Rejection(Reason.STALE, f"{path}.results", "must have one element for each step of the segment")
+    stored = progress.effects + get_in_flight(context.system.get, context.rollup.id)
+    if stored + sum(map(_has_effect, assertion.results)) > MAX_OPEN_EFFECTS:
+        return Rejection(Reason.PENDING_FULL, f"{path}.results", "must wait until earlier exports have left")
+    return None
+
+
+def may_assert(context: RollupContext, account: Address) -> bool:
+    """Return whether an account may assert the next segment, which must be closed, without the executors."""
+    read, rollup, parameters = context.system.get, context.rollup, context.parameters
+    age_ms = context.block.time_ms - context.get_segment(context.progress.asserted).opened_ms
+    is_overdue = age_ms >= min(parameters.challenge_ms, MAX_EXCLUSIVE_MS)
+    has_executors = bonds.has_bonded_threshold(read, rollup, range(len(rollup.executors)), parameters)
+    return bonds.is_bonded(read, account, parameters) and (is_overdue or not has_executors)
+
+
+def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequence[Address]) -> None:
+    """Start the window of an assertion that has passed `check_assertion`, for which `accounts` are liable."""
+    system, rollup, progress = context.system, context.rollup.id, context.progress
+    end_root, effects = assertion.get_root(len(assertion.results)), progress.effects
+    for step, result in zip(context.get_segment(assertion.segment).steps, assertion.results, strict=True):
+        if _has_effect(result):
+            system.set(make_effect_key(rollup, step), encode(result))
+            effects += 1
+    record = AssertionRecord(assertion.digest, *context.block, end_root, tuple(accounts))
+    system.set(make_assertion_key(rollup, assertion.segment), encode(record))
+    context.set_progress(replace(progress, asserted=progress.asserted + 1, asserted_root=end_root, effects=effects))
+    bonds.make_liable(context, accounts)
+
+
+def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
+    """Remove a false assertion and all later ones. Their segments remain, and are asserted again."""
+    system, rollup, progress = context.system, context.rollup.id, context.progress
+    effects = progress.effects
+    for number in range(false.segment, progress.asserted):
+        system.set(make_assertion_key(rollup, number), None)
+        for step in context.get_segment(number).steps:
+            if system.get(key := make_effect_key(rollup, step)) is not None:
+                system.set(key, None)
+                effects -= 1
+        yield
+    changes = {"asserted": false.segment, "effects": effects, "frauds": progress.frauds + 1}
+    context.set_progress(replace(progress, asserted_root=false.start_root, **changes))
+
+
+def finalize_next(context: RollupContext) -> bool:
+    """Finalize the oldest assertion if its window has passed and no challenge waits. Return whether it has."""
+    progress, parameters, block = context.progress, context.parameters, context.block
+    record = read_assertion(context.system.get, context.rollup.id, progress.final)
+    # mutant: queued_challenge_ignored
+    if record is None or progress.queued_challenges:
+        return False
+    # mutant: window_ignored
+    if (
+        block.time_ms < record.time_ms + parameters.challenge_ms
+        or block.height < record.height + parameters.challenge_heights
+    ):
+        return False
+    context.system.set(make_assertion_key(context.rollup.id, progress.final), None)
+    finalize_segment(context, record.end_root)
+    return True
+
+
+def _has_effect(result: StepResult) -> bool:
+    return isinstance(result, Void) or result.export is not None

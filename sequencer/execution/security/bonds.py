@@ -1,0 +1,71 @@
+"""The stake behind signatures on a secured rollup (W5).
+
+A bond is ordinary stake (K1). Besides the `liable/` keys, which delay its release, the system state holds:
+
+    signers/<hex attestation digest>   the seats that certified a YES on an undecided bundle, as bits of an integer
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from sequencer.execution.security.context import RollupContext
+from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.staking.slashing import take_stake
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.items.attestation import ExecutorCertificate, Verdict, VerdictAttestation
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.security.records import SystemReader, make_liability_key
+from sequencer.protocol.state.journal import Journal
+
+
+def is_bonded(read: SystemReader, account: Address, parameters: Parameters) -> bool:
+    """Return whether the account's signatures count."""
+    return read_stake(read, account).bonded >= parameters.executor_bond
+
+
+def has_bonded_threshold(read: SystemReader, rollup: Rollup, seats: Iterable[int], parameters: Parameters) -> bool:
+    """Return whether enough of `seats` are bonded to form a certificate."""
+    accounts = rollup.seat_accounts
+    return sum(is_bonded(read, accounts[seat], parameters) for seat in seats) >= rollup.executor_threshold
+
+
+def check_signers(context: RollupContext, certificate: ExecutorCertificate) -> Rejection | None:
+    """Return a rejection unless a threshold of the certificate's signers is bonded."""
+    if has_bonded_threshold(context.system.get, context.rollup, certificate.signers, context.parameters):
+        return None
+    detail = f"must include {context.rollup.executor_threshold} seats that have bonded executor_bond"
+    return Rejection(Reason.UNBONDED, "item.body.signers", detail)
+
+
+def make_liable(context: RollupContext, accounts: Iterable[Address]) -> None:
+    """Hold the accounts' stake until what they sign in this block is final. A bundle may still take its deadline."""
+    for account in accounts:
+        context.system.set(make_liability_key(context.rollup.id, account), context.block.height + MAX_DECIDE_WITHIN)
+
+
+def record_signers(context: RollupContext, verdict: VerdictAttestation, seats: tuple[int, ...]) -> None:
+    """Remember who has certified a verdict if it is a YES, because the pending table keeps no signatures."""
+    if verdict.verdict is Verdict.YES:
+        context.system.set(_make_signers_key(verdict), sum(1 << seat for seat in seats))
+        make_liable(context, [context.rollup.seat_accounts[seat] for seat in seats])
+
+
+def pop_signers(system: Journal, verdict: VerdictAttestation) -> int:
+    """Remove and return the bits that `record_signers` has stored, once the bundle is decided."""
+    signers = system.get_amount(key := _make_signers_key(verdict))
+    system.set(key, None)
+    return signers
+
+
+def slash(context: RollupContext, accounts: Iterable[Address], rule: str, accuser: Address | None) -> None:
+    """Take the stake of each account that still has one. Without an accuser, all of it is burned."""
+    for account in accounts:
+        if not read_stake(context.system.get, account).is_slashed:
+            take_stake(context.system, account, rule, None, accuser, context.block, context.parameters.stake_unit)
+
+
+def _make_signers_key(verdict: VerdictAttestation) -> str:
+    return f"signers/{verdict.digest.hex()}"

@@ -1,0 +1,42 @@
+"""Decide a challenge by replaying one step on its witness (W12)."""
+
+from __future__ import annotations
+
+from functools import reduce
+
+from sequencer.execution.security import bonds
+from sequencer.execution.security.assertions import drop_assertions
+from sequencer.execution.security.context import RollupContext
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.steps import extend_chain
+from sequencer.protocol.primitives import Address
+from sequencer.protocol.security.records import AssertionRecord, read_assertion
+from sequencer.protocol.security.uploads import Challenge
+from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.steps import StepVM, replay_step
+
+
+def find_target(context: RollupContext, challenge: Challenge) -> AssertionRecord | None:
+    """Return the record of the challenged assertion, or None if it is final, dropped or unknown."""
+    record = read_assertion(context.system.get, context.rollup.id, challenge.assertion.segment)
+    # mutant: challenged_assertion_unchecked
+    return record if record is not None and record.digest == challenge.assertion.digest else None
+
+
+def decide_challenge(context: RollupContext, challenge: Challenge, challenger: Address, vm: StepVM) -> Sliced[bool]:
+    """Return whether a challenge that has a target proves fraud. If so, slash the signers and drop the assertion."""
+    assertion, digests, index = challenge.assertion, challenge.step_digests, challenge.index
+    is_segment = reduce(extend_chain, digests, ZERO_DIGEST) == context.get_segment(assertion.segment).chain
+    # mutant: challenged_step_unchecked
+    if not is_segment or digests[index : index + 1] != (challenge.step.digest,):
+        return False
+    # The signers have also signed the root before the step, so they are guilty even if that root is false.
+    result = yield from replay_step(vm, assertion.get_root(index), challenge.witness, challenge.step)
+    # mutant: incomplete_witness_accepted
+    if result is None or result == assertion.results[index]:
+        return False
+    record = find_target(context, challenge)
+    assert record is not None
+    bonds.slash(context, record.accounts, "W12", challenger)
+    yield from drop_assertions(context, assertion)
+    return True

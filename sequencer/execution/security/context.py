@@ -1,0 +1,38 @@
+"""The arguments that all rules of secured rollups share."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import NamedTuple
+
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import encode
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.security.records import Progress, Segment, make_progress_key, read_progress, read_segment
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import BlockContext
+
+
+class RollupContext(NamedTuple):
+    """One secured rollup, in the block that is being executed."""
+
+    rollup: Rollup
+    system: Journal
+    block: BlockContext
+    parameters: Parameters
+    destinations: Container[RollupId]
+    """Where exports can go: the rollups with balances, and `L1_DESTINATION` in a network with an L1."""
+
+    @property
+    def progress(self) -> Progress:
+        return read_progress(self.system.get, self.rollup.id)
+
+    def set_progress(self, progress: Progress) -> None:
+        self.system.set(make_progress_key(self.rollup.id), encode(progress))
+
+    def get_segment(self, number: int) -> Segment:
+        """Return a segment that is closed and not final."""
+        segment = read_segment(self.system.get, self.rollup.id, number)
+        assert segment is not None
+        return segment

@@ -1,0 +1,58 @@
+"""Hash a secured rollup's steps into segments (W6)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.execution.security.context import RollupContext
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step, extend_chain
+from sequencer.protocol.security.records import SIGNER_BYTES, Segment, make_segment_key, read_segment
+
+SEGMENT_MS = 1_000
+MAX_UNASSERTED_SEGMENTS = 1_024
+"""This bounds the steps that a watcher must keep while nobody asserts them."""
+
+
+def check_room(context: RollupContext) -> Rejection | None:
+    """Return a rejection if the rollup admits no further bundle."""
+    progress = context.progress
+    if progress.closed - progress.asserted < MAX_UNASSERTED_SEGMENTS:
+        return None
+    detail = f"rollup {context.rollup.name} has {MAX_UNASSERTED_SEGMENTS} segments without an assertion; retry later"
+    return Rejection(Reason.PENDING_FULL, "item.body", detail)
+
+
+def add_step(context: RollupContext, step: Step, signers: int) -> int:
+    """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
+    progress, (height, time_ms) = context.progress, context.block
+    segment = read_segment(context.system.get, context.rollup.id, progress.closed)
+    segment = segment or Segment(progress.closed_steps, height, time_ms, height, ZERO_DIGEST, b"")
+    segment = replace(
+        segment,
+        last_height=height,
+        chain=extend_chain(segment.chain, step.digest),
+        signers=segment.signers + signers.to_bytes(SIGNER_BYTES),
+    )
+    context.system.set(make_segment_key(context.rollup.id, progress.closed), encode(segment))
+    if len(segment.steps) == MAX_SEGMENT_STEPS:
+        _close(context, segment)
+    return progress.closed
+
+
+def close_if_due(context: RollupContext) -> None:
+    """Close the open segment at the end of a block, unless it is young or could not be asserted yet.
+
+    Each assertion takes a few blocks, so segments that grow meanwhile let the executors catch up.
+    """
+    progress = context.progress
+    segment = read_segment(context.system.get, context.rollup.id, progress.closed)
+    if segment and progress.asserted == progress.closed and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
+        _close(context, segment)
+
+
+def _close(context: RollupContext, segment: Segment) -> None:
+    progress = context.progress
+    context.set_progress(replace(progress, closed=progress.closed + 1, closed_steps=segment.steps.stop))

@@ -1,0 +1,86 @@
+"""The steps that an executor keeps until a correct assertion covers them (W13).
+
+The log is local, like a dispute (A12). It survives a restart because the executor's snapshots include it. A correct
+assertion can be dropped only together with an earlier false one, so the log normally holds a few seconds of steps.
+"""
+
+from __future__ import annotations
+
+from sequencer.protocol.codec import U64, WireStruct
+from sequencer.protocol.items.attestation import Assertion
+from sequencer.protocol.items.steps import Step, StepResult
+from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
+from sequencer.protocol.security.uploads import Challenge
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.steps import StepVM, make_witness
+
+
+class LoggedStep(WireStruct, frozen=True):
+    """A step as this executor has run it."""
+
+    step: Step
+    result: StepResult
+    undo: tuple[tuple[StateKey, StoredValue | None], ...]
+    """The previous values of the keys that it wrote."""
+    previous_root: Digest
+
+
+class StepLogRecord(WireStruct, frozen=True):
+    """The state of a `StepLog`, as stored in a snapshot."""
+
+    segments: tuple[tuple[U64, tuple[LoggedStep, ...]], ...] = ()
+    fraud: Assertion | None = None
+
+
+class StepLog:
+    """The recent steps of one secured rollup by segment. The oldest segment is incomplete after state sync (A49)."""
+
+    def __init__(self, record: StepLogRecord) -> None:
+        self.segments = {number: list(steps) for number, steps in record.segments}
+        self.fraud = record.fraud
+        """The oldest standing assertion that starts from this executor's root and contradicts its results."""
+
+    def make_record(self) -> StepLogRecord:
+        """Return an immutable copy of the current state."""
+        return StepLogRecord(tuple((number, tuple(steps)) for number, steps in self.segments.items()), self.fraud)
+
+    def add(self, segment: int, step: LoggedStep) -> None:
+        self.segments.setdefault(segment, []).append(step)
+
+    def make_assertion(self, rollup: RollupId, height: Height, segment: int, step_count: int) -> Assertion | None:
+        """Return the true assertion on a closed segment, or None if the log lacks some of its steps."""
+        steps = self.segments.get(segment, ())
+        if len(steps) != step_count:
+            return None
+        return Assertion(rollup, height, segment, steps[0].previous_root, tuple(each.result for each in steps))
+
+    def on_asserted(self, assertion: Assertion) -> None:
+        """Check an admitted assertion. One that follows a false one is dropped with it, and so needs no check."""
+        if self.fraud is None:
+            own = self.make_assertion(assertion.rollup, assertion.height, assertion.segment, len(assertion.results))
+            if own is not None and own.start_root == assertion.start_root and own != assertion:
+                self.fraud = assertion
+            else:
+                self.discard(assertion.segment + 1)
+
+    def on_dropped(self, segment: int) -> None:
+        """Note that a challenge has removed the assertions from this segment on."""
+        if self.fraud is not None and self.fraud.segment >= segment:
+            self.fraud = None
+
+    def discard(self, end: int) -> None:
+        """Forget the segments below `end`, which this executor can no longer assert or challenge."""
+        while self.segments and (oldest := next(iter(self.segments))) < end:
+            del self.segments[oldest]
+        if self.fraud is not None and self.fraud.segment < end:
+            self.fraud = None
+
+    def make_challenge(self, vm: StepVM, state: StateTree) -> Challenge:
+        """Return the challenge of the first false result in `fraud`. `state` is that after the last logged step."""
+        assert self.fraud is not None
+        steps = self.segments[self.fraud.segment]
+        index = next(i for i, each in enumerate(steps) if each.result != self.fraud.results[i])
+        later = [each for number, segment in self.segments.items() if number > self.fraud.segment for each in segment]
+        undo = {key: value for each in reversed([*steps[index:], *later]) for key, value in each.undo}
+        witness = make_witness(vm, state.update(undo), steps[index].step)
+        return Challenge(self.fraud, tuple(each.step.digest for each in steps), index, steps[index].step, witness)

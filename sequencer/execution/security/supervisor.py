@@ -1,0 +1,156 @@
+"""Apply the rules of secured rollups to one block, on behalf of the coordinator."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from sequencer.execution.security import assertions, bonds, challenges, segments
+from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.step_log import StepLog
+from sequencer.execution.security.uploads import Uploads
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.attestation import Assertion, ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.secured_bundle import read_part
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.execution import Sliced
+from sequencer.vm.interface import BlockContext, VMFactory
+from sequencer.vm.steps import StepVM
+
+MAX_FINALIZED_PER_BLOCK = 4
+"""The number of a rollup's assertions that can become final in one block."""
+
+
+class SecurityConfig(NamedTuple):
+    """The part of the genesis that the rules of secured rollups need."""
+
+    rollups: Mapping[RollupId, Rollup]
+    """The secured rollups."""
+    parameters: Parameters
+    destinations: Container[RollupId]
+    """Where exports can go."""
+
+    def make_context(self, rollup: RollupId, system: Journal, block: BlockContext) -> RollupContext:
+        return RollupContext(self.rollups[rollup], system, block, self.parameters, self.destinations)
+
+
+NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), ())
+
+
+class Supervisor:
+    """The secured rollups in the block that is being executed."""
+
+    def __init__(
+        self,
+        config: SecurityConfig,
+        block: BlockContext,
+        system: Journal,
+        vm_factories: Mapping[RollupId, VMFactory],
+        logs: Mapping[RollupId, StepLog],
+    ) -> None:
+        """`logs` are those of the rollups that this node executes."""
+        self.contexts = {rollup: config.make_context(rollup, system, block) for rollup in config.rollups}
+        self._uploads = Uploads(system, block.height, config.parameters.upload_deposit)
+        self._vm_factories, self._logs = vm_factories, logs
+
+    def check_assertion(self, assertion: Assertion) -> Rejection | None:
+        """Return a rejection if a certificate of the assertion would have no effect."""
+        if (context := self.contexts.get(assertion.rollup)) is None:
+            return Rejection(Reason.STALE, "item.body.attestation.rollup", "is not an optimistic rollup")
+        return assertions.check_assertion(context, assertion)
+
+    def admit_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
+        """Hold the signers of an otherwise admissible certificate to account, or reject it if they lack the bond."""
+        attestation, seats = certificate.attestation, certificate.signers
+        if (context := self.contexts.get(attestation.rollup)) is None:
+            return None
+        # mutant: bond_unchecked
+        if rejection := bonds.check_signers(context, certificate):
+            return rejection
+        if isinstance(attestation, VerdictAttestation):
+            bonds.record_signers(context, attestation, seats)
+        elif isinstance(attestation, Assertion):
+            self._admit_assertion(context, attestation, [context.rollup.seat_accounts[seat] for seat in seats])
+        return None
+
+    def _admit_assertion(self, context: RollupContext, assertion: Assertion, accounts: list[Address]) -> None:
+        assertions.admit_assertion(context, assertion, accounts)
+        if assertion.rollup in self._logs:
+            self._logs[assertion.rollup].on_asserted(assertion)
+
+    def apply_part(self, bundle: Bundle) -> str | None:
+        """Add a part of an upload, and return the reason for which its bundle aborts, if any.
+
+        The last part also aborts if the upload ends at once without an effect.
+        """
+        account, (size, offset, part) = bundle.payer, read_part(bundle)
+        reason = self._uploads.add_part(account, size, offset, part)
+        if reason is not None or offset + len(part) < size:
+            return reason
+        content = self._decode(account)
+        if content is None:
+            self._uploads.settle(account, is_refunded=False)
+            return "UPLOAD_MALFORMED"
+        context = self.contexts.get(content.assertion.rollup)
+        if context is not None and isinstance(content, Challenge) and challenges.find_target(context, content):
+            self._uploads.enqueue(account, context.rollup.id)
+            _count_challenges(context, 1)
+            return None
+        self._uploads.settle(account, is_refunded=True)
+        if context is None or not isinstance(content, AccountAssertion) or self.check_assertion(content.assertion):
+            return "UPLOAD_STALE"
+        if not assertions.may_assert(context, account):
+            return "UPLOAD_NOT_ALLOWED"
+        self._admit_assertion(context, content.assertion, [account])
+        return None
+
+    def _decode(self, account: Address) -> UploadContent | None:
+        try:
+            content: UploadContent = decode(self._uploads.read(account), UploadContent, "upload")
+        except DecodeError:
+            return None
+        return content
+
+    def end_block(self) -> Sliced[None]:
+        """Verify one upload, and then finalize and close segments. This follows the block's items and timeouts."""
+        yield from self._uploads.expire()
+        yield from self._verify_next()
+        for rollup, context in self.contexts.items():
+            for _ in range(MAX_FINALIZED_PER_BLOCK):
+                if not assertions.finalize_next(context):
+                    break
+                yield
+            segments.close_if_due(context)
+            if rollup in self._logs:
+                self._logs[rollup].discard(context.progress.final)
+
+    def _verify_next(self) -> Sliced[None]:
+        if (queued := self._uploads.dequeue()) is None:
+            return
+        account, upload = queued
+        challenge, context = self._decode(account), self.contexts[upload.challenged]
+        assert isinstance(challenge, Challenge)
+        _count_challenges(context, -1)
+        if challenges.find_target(context, challenge) is None:  # An earlier challenge has succeeded.
+            self._uploads.settle(account, is_refunded=True)
+            return
+        vm = self._vm_factories[upload.challenged](StateTree())
+        assert isinstance(vm, StepVM)
+        is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
+        self._uploads.settle(account, is_refunded=is_fraud)
+        if is_fraud and upload.challenged in self._logs:
+            self._logs[upload.challenged].on_dropped(challenge.assertion.segment)
+
+
+def _count_challenges(context: RollupContext, change: int) -> None:
+    progress = context.progress
+    context.set_progress(replace(progress, queued_challenges=progress.queued_challenges + change))

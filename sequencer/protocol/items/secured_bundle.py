@@ -1,0 +1,89 @@
+"""The stateless rules for bundles that touch a secured rollup, and for the parts of an upload (W3, W4, W8).
+
+An *escape* is a bundle on one secured rollup alone whose `decide_within` is 0. It commits without a verdict, so neither
+silent nor censoring executors can stop it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Mapping
+
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.items.bundle import BURN, Bundle
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.wrapper import Wrapper
+from sequencer.protocol.primitives import MAX_VALUE_BYTES, RollupId
+
+STEP_GAS_PER_WORK = 32_000
+"""A unit of work, or a KiB of a bundle, takes this much of a secured rollup's gas budget."""
+MAX_UPLOAD_BYTES = 640 << 10
+"""This fits the largest challenge, with its witness, its bundle, its assertion and the digests of its segment."""
+MAX_PART_BYTES = 60 << 10
+
+
+def is_escape(bundle: Bundle, secured: Container[RollupId]) -> bool:
+    """Return whether a bundle that has passed the stateless checks commits without a verdict."""
+    return not bundle.decide_within and bundle.legs[0].rollup in secured
+
+
+def compute_budgeted_gas(bundle: Bundle, secured: Container[RollupId]) -> Mapping[RollupId, int]:
+    """Return the gas that a bundle takes from the budget of each rollup that has one (A36, W4)."""
+    gas = bundle.declared_gas
+    for rollup in bundle.rollups:
+        if rollup in secured:
+            execution = gas.get(rollup) or STEP_GAS_PER_WORK * bundle.work
+            gas = {**gas, rollup: execution + STEP_GAS_PER_WORK * (bundle.size >> 10)}
+    return gas
+
+
+def check_secured_legs(bundle: Bundle, wrapper: Wrapper | None, rules: ItemRules) -> Rejection | None:
+    """Refuse everything by which a false YES on a secured rollup could create value elsewhere.
+
+    The bundle's references must be valid. `wrapper` holds its Ethereum transactions, if it has any.
+    """
+    secured, remedy = rules.securities, "use send or a withdrawal, which leave once they are final"
+    for index, leg in enumerate(bundle.legs):
+        if leg.rollup not in secured:
+            continue
+        path = f"item.body.legs[{index}]"
+        if any(operation.name == BURN for operation in leg.operations):
+            return Rejection(Reason.NOT_FINAL, f"{path}.operations", f"must not burn on a secured rollup; {remedy}")
+        if bundle.has_references and leg.rollup in bundle.exports:
+            detail = "is on a secured rollup, whose outputs other rollups must not refer to; use a fixed amount"
+            return Rejection(Reason.NOT_FINAL, path, detail)
+    if wrapper is None:
+        return None
+    chain_ids = {chain_id for rollup, chain_id in rules.chain_ids.items() if rollup in secured}
+    for position, rollup, _, messages in wrapper.legs:
+        if any(rollup in secured or message.chain_id in chain_ids for message in messages):
+            detail = "must not declare a mailbox message to or from a secured rollup"
+            return Rejection(Reason.NOT_FINAL, f"item.body.legs[{position}].entries", detail)
+    if wrapper.is_plain and len(wrapper.legs) > 1 and bundle.legs[0].rollup in secured:
+        detail = "must be one transaction on a secured rollup, so that no transaction can make another one void"
+        return Rejection(Reason.MALFORMED, "item.body.legs[0].entries", detail)
+    return None
+
+
+def read_part(bundle: Bundle) -> tuple[int, int, bytes]:
+    """Return the size of the upload, and the offset and the bytes of the part that a checked bundle carries."""
+    size, offset = bundle.legs[0].operations[0].arguments
+    assert isinstance(size, int)
+    assert isinstance(offset, int)
+    return size, offset, bundle.legs[0].entries[0]
+
+
+def check_part(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Check a system item whose operation is `upload`."""
+    leg, path = bundle.legs[0], "item.body.legs[0]"
+    if not rules.securities:
+        return Rejection(Reason.UNKNOWN_KIND, f"{path}.operations", "must not be upload without a secured rollup")
+    if [type(each) for each in leg.operations[0].arguments] != [int, int] or len(leg.entries) != 1:
+        return Rejection(Reason.MALFORMED, path, "must have the arguments [size, offset] and one entry")
+    size, offset, part = read_part(bundle)
+    if size > MAX_UPLOAD_BYTES:
+        return Rejection(Reason.OVERSIZE, f"{path}.operations", f"must upload at most {MAX_UPLOAD_BYTES} bytes")
+    end = offset + len(part)
+    if end > size or (end < size and len(part) % MAX_VALUE_BYTES):
+        detail = f"must end at the size of the upload, or be a shorter multiple of {MAX_VALUE_BYTES} bytes"
+        return Rejection(Reason.MALFORMED, f"{path}.entries", detail)
+    return None
