@@ -475,8 +475,6 @@ class Coordinator:
             if run is not None:
                 run.revert()
             self.runner.abort(item, bundle)
-        for auditor in self._auditors.values():
-            auditor.on_decided(item.id)
         fee = self._compute_fee(item, bundle, outcome)
         if outcome.status is Status.COMMIT:
             fee += compute_state_fee(sum_growth(item.growth), self._get_config(item.is_forced).parameters)
@@ -486,6 +484,8 @@ class Coordinator:
         if outcome.status is Status.ABORT and item.id in self._table.items:
             deliveries.release_sends(self._system, item.sends)
         self._record_decision(item, outcome, fee, outputs)
+        for auditor in self._auditors.values():
+            auditor.on_decided(item.id)
         return fee
 
     def _record_decision(

@@ -175,7 +175,7 @@ class BundleRunner:
         """Apply and log a step if this node executes its rollup. A false YES is a dispute, but freezes nothing (W2)."""
         if not isinstance(vm := self._vms.get(participant.rollup), StepVM):
             return
-        auditor, previous_root = self._auditors[participant.rollup], vm.current_root
+        auditor, previous_root = self._auditors[participant.rollup], vm.compute_state().root
         result, failure, undo = vm.apply(step)
         auditor.steps.add(segment, LoggedStep(step, result, tuple(undo.items()), previous_root))
         participant.failure = failure

@@ -25,12 +25,10 @@ def release_export(
     A false export gets here only if nobody has challenged it. It must then still not create assets.
     """
     reserve_key, outbox_key = reserves.make_reserve_key(source, export.asset), make_outbox_key(export.id)
+    if export.source != source or export.destination not in destinations:
+        return
     # mutant: export_reserve_unchecked
-    if (
-        export.source != source
-        or export.destination not in destinations
-        or export.amount > system.get_amount(reserve_key)
-    ):
+    if export.amount > system.get_amount(reserve_key):
         return
     if export.destination != L1_DESTINATION:
         if system.get(outbox_key) is None and system.get(deliveries.make_delivered_key(export.id)) is None:

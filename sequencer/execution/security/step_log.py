@@ -6,6 +6,8 @@ assertion can be dropped only together with an earlier false one, so the log nor
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.steps import Step, StepResult
@@ -25,10 +27,15 @@ class LoggedStep(WireStruct, frozen=True):
     previous_root: Digest
 
 
+class _LoggedSegment(NamedTuple):
+    number: U64
+    steps: tuple[LoggedStep, ...]
+
+
 class StepLogRecord(WireStruct, frozen=True):
     """The state of a `StepLog`, as stored in a snapshot."""
 
-    segments: tuple[tuple[U64, tuple[LoggedStep, ...]], ...] = ()
+    segments: tuple[_LoggedSegment, ...] = ()
     fraud: Assertion | None = None
 
 
@@ -42,7 +49,8 @@ class StepLog:
 
     def make_record(self) -> StepLogRecord:
         """Return an immutable copy of the current state."""
-        return StepLogRecord(tuple((number, tuple(steps)) for number, steps in self.segments.items()), self.fraud)
+        segments = (_LoggedSegment(number, tuple(steps)) for number, steps in self.segments.items())
+        return StepLogRecord(tuple(segments), self.fraud)
 
     def add(self, segment: int, step: LoggedStep) -> None:
         self.segments.setdefault(segment, []).append(step)

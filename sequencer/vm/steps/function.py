@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.state import is_well_formed
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
-from sequencer.protocol.items.steps import MAX_WITNESS_BYTES, Applied, Step
+from sequencer.protocol.items.steps import L1_DESTINATION, MAX_WITNESS_BYTES, MIN_WITHDRAWAL_GWEI, Applied, Step
 from sequencer.protocol.items.wrapper import read_wrapper
 from sequencer.protocol.primitives import Height, RollupId, StateValue
 from sequencer.protocol.state.state_tree import StateTree, Writes
@@ -87,6 +87,9 @@ class StepFunction:
         if tree.nodes.failure is not None:
             limit = f"at most {MAX_WITNESS_BYTES} bytes of the state tree"
             return self._fail(step, WITNESS_LIMIT, limit, "more; split the work into several transactions")
+        export = None if isinstance(result, LegFailure) else result.result.export
+        if export is not None and export.destination == L1_DESTINATION and export.amount < MIN_WITHDRAWAL_GWEI:
+            return self._fail(step, "BELOW_MINIMUM", f"a withdrawal of {MIN_WITHDRAWAL_GWEI} gwei", str(export.amount))
         return result
 
     def _run_operations(self, tree: PartialTree, step: Step) -> Sliced[Effects | LegFailure]:

@@ -1,0 +1,140 @@
+"""A log with an optimistic rollup, a validator and an honest executor.
+
+Seats 0 and 1 certify whatever a test asks for. The honest executor has seat 2.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.ledger import read_stake
+from sequencer.protocol.chain.genesis import MIN_GAS_PER_SECOND, Genesis, Rollup, RollupKind, Security
+from sequencer.protocol.crypto.signatures import Signer
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.attestation import Assertion, Attestation, make_executor_certificate
+from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import ItemResult
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.records import Finality, Progress, read_finality, read_progress, read_segment
+from sequencer.protocol.security.uploads import Challenge, UploadContent, make_upload_legs
+from sequencer.vm.steps import StepVM
+from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
+from tests.support.core.executors import ALPHA, GAMMA, LogHarness, make_executor_signer, make_executors, sign_votes
+
+USER, THIEF, ACCUSER = (TOKEN_SCHEME.make_signer(f"payer {number}") for number in range(3))
+SEATS = [make_executor_signer(GAMMA, seat) for seat in range(3)]
+BOND, DEPOSIT, FUNDS, WINDOW_HEIGHTS, WINDOW_MS = 10**8, 10**6, 1_000, 10, 5_000
+
+
+def make_secured_genesis(vm: str = "transfer", **parameters: int) -> Genesis:
+    """Return a genesis in which the user has gold on the optimistic rollup gamma and on the embedded alpha."""
+    state = ((make_balance_key("gold", make_payer(0)), FUNDS),)
+    alpha = Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, state)
+    gamma = Rollup(GAMMA, "gamma", vm, RollupKind.EXTERNAL, state, make_executors(GAMMA))
+    gamma = replace(gamma, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
+    window = {"challenge_ms": WINDOW_MS, "challenge_heights": WINDOW_HEIGHTS}
+    genesis = make_genesis(parameters=replace(PARAMETERS, executor_bond=BOND, upload_deposit=DEPOSIT))
+    balances = sorted((*genesis.fee_balances, *((seat.public_key, 10**9) for seat in SEATS)))
+    changed = replace(genesis.parameters, **(window | parameters))
+    return replace(genesis, rollups=(alpha, gamma), fee_balances=tuple(balances), parameters=changed)
+
+
+def leg(signer: Signer, name: str, *arguments: Argument, rollup: RollupId = GAMMA) -> Leg:
+    """Return a leg with one operation."""
+    return Leg(rollup, signer.public_key, (), (Operation(name, arguments),), None)
+
+
+def send(signer: Signer, amount: int) -> Leg:
+    """Return a leg that sends gold from gamma to the signer's account on alpha."""
+    return leg(signer, "send", ALPHA, "gold", signer.public_key, amount)
+
+
+class SecuredLog(LogHarness):
+    """Builds the log, and checks that both nodes agree on every commitment."""
+
+    def __init__(self, genesis: Genesis | None = None) -> None:
+        genesis = genesis or make_secured_genesis()
+        self.validator, self.executor = ExecutionEngine(genesis), ExecutionEngine(genesis, frozenset({GAMMA}))
+        super().__init__(self.validator, self.executor, genesis=genesis)
+        self._sequences: Counter[Address] = Counter()
+
+    def bundle(self, *legs: Leg, within: int = 0) -> SignedBundle:
+        """Return a bundle that the signer of all its legs pays for. By default it is an escape."""
+        payer = next(each for each in (USER, THIEF, ACCUSER, *SEATS) if each.public_key == legs[0].signer)
+        sequence = max(self._sequences[payer.public_key], self.validator.get_sequence(payer.public_key, 0))
+        self._sequences[payer.public_key] = sequence + 1
+        bundle = Bundle(self.genesis.chain_id, payer.public_key, 0, sequence, 0, 2**40, within, (), legs)
+        return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
+
+    def run(self, *items: SignedBundle | bytes, step_ms: int = 40) -> tuple[ItemResult, ...]:
+        """Execute one block and return the results of its items."""
+        block = self.add(*[each if isinstance(each, bytes) else each.item_bytes for each in items], step_ms=step_ms)
+        assert self.validator.commitment == self.executor.commitment
+        self._sequences.clear()
+        return block.results
+
+    def restart(self) -> None:
+        """Replace both nodes by those that their snapshots restore."""
+        self.validator, self.executor = self.nodes = tuple(
+            ExecutionEngine.restore(self.genesis, node.take_snapshot(), node.header, rollups)
+            for node, rollups in ((self.validator, frozenset()), (self.executor, frozenset({GAMMA})))
+        )
+
+    def attest(self, attestation: Attestation, seats: Iterable[int] = (0, 1)) -> str:
+        """Order a certificate and return why it was rejected, or the empty string."""
+        return self.run(make_executor_certificate(sign_votes(attestation, seats, self.genesis)).item_bytes)[0].reason
+
+    @property
+    def progress(self) -> Progress:
+        return read_progress(self.validator.get_system_value, GAMMA)
+
+    def make_assertion(self) -> Assertion:
+        """Let the next segment close, and return the true assertion on it."""
+        self.run(step_ms=1_000)
+        number = self.progress.asserted
+        segment = read_segment(self.validator.get_system_value, GAMMA, number)
+        assert segment is not None
+        assertion = self.executor.get_step_log(GAMMA).make_assertion(GAMMA, 0, number, len(segment.steps))
+        assert assertion is not None
+        return assertion
+
+    def make_challenge(self) -> Challenge:
+        """Return the honest executor's challenge."""
+        vm = self.executor.create_vms()[GAMMA]
+        assert isinstance(vm, StepVM)
+        return self.executor.get_step_log(GAMMA).make_challenge(vm, self.executor.get_state(GAMMA))
+
+    def make_upload(self, content: UploadContent, signer: Signer = ACCUSER) -> list[SignedBundle]:
+        return [self.bundle(each) for each in make_upload_legs(content, signer.public_key)]
+
+    def upload(self, content: UploadContent, signer: Signer = ACCUSER) -> str:
+        """Order all parts in one block, and return why the last one aborted, or the empty string."""
+        return self.run(*self.make_upload(content, signer))[-1].reason
+
+    def pass_window(self) -> None:
+        for _ in range(WINDOW_HEIGHTS):
+            self.run(step_ms=WINDOW_MS // WINDOW_HEIGHTS)
+
+    def deliver(self) -> list[bytes]:
+        """Order the deliveries that a validator can make, and return them."""
+        outboxes = self.validator.outboxes
+        proven = (
+            outboxes.prove_message(source, each) for source, ids in outboxes.get_undelivered().items() for each in ids
+        )
+        items = [each.item_bytes for each in proven if each is not None]
+        assert all(not each.reason for each in self.run(*items))
+        return items
+
+    def get_gold(self, signer: Signer, rollup: RollupId = ALPHA) -> int:
+        return int(self.executor.get_state_value(rollup, make_balance_key("gold", signer.public_key)) or 0)
+
+    def get_finality(self, bundle: SignedBundle, height: int) -> Finality | None:
+        return read_finality(self.validator.get_system_value, GAMMA, bundle.id, height)
+
+    def list_slashed(self) -> list[int]:
+        read = self.validator.get_system_value
+        return [seat for seat, each in enumerate(SEATS) if read_stake(read, each.public_key).is_slashed]

@@ -1,0 +1,237 @@
+"""Steps, bonds and the release of exports on an optimistic rollup (W2-W7, W10, W11)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
+from sequencer.execution.security import assertions, finality, segments
+from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.staking.unbonding import get_staking_rules
+from sequencer.protocol.crypto.merkle import compute_root
+from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.attestation import (
+    RootAttestation,
+    Verdict,
+    VerdictAttestation,
+    compute_assumption,
+)
+from sequencer.protocol.items.bundle import AccessMode, Leg, OutputReference
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.steps import Applied, Void
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
+from sequencer.protocol.security.records import Finality
+from sequencer.protocol.security.uploads import AccountAssertion
+from sequencer.protocol.state.journal import Journal
+from sequencer.vm.interface import BlockContext
+from tests.support.core.executors import ALPHA, EMPTY_ASSUMPTION, GAMMA
+from tests.support.core.secured import (
+    BOND,
+    FUNDS,
+    SEATS,
+    THIEF,
+    USER,
+    WINDOW_HEIGHTS,
+    WINDOW_MS,
+    SecuredLog,
+    leg,
+    make_secured_genesis,
+    send,
+)
+
+
+def certify(log: SecuredLog, bundle: SignedBundle, verdict: Verdict = Verdict.YES) -> None:
+    reason = "" if verdict is Verdict.YES else "FALSE@legs[0]"
+    assert log.attest(VerdictAttestation(GAMMA, bundle.id, verdict, reason, (), EMPTY_ASSUMPTION)) == ""
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_W7_export_leaves_once_and_only_after_its_window(restarts: bool) -> None:
+    log = SecuredLog()
+    restart = log.restart if restarts else lambda: None
+    log.run(bundle := log.bundle(send(USER, 7), within=8))
+    restart()
+    certify(log, bundle)
+    height = log.validator.height
+    restart()
+    assert log.attest(log.make_assertion()) == ""
+    restart()
+    assert (log.deliver(), log.get_finality(bundle, height)) == ([], Finality.PROVISIONAL)
+    log.pass_window()
+    restart()
+    (delivery,) = log.deliver()
+    assert (log.get_gold(USER), log.get_gold(USER, GAMMA)) == (FUNDS + 7, FUNDS - 7)
+    assert (log.get_finality(bundle, height), log.list_slashed()) == (Finality.FINAL, [])
+    assert log.run(delivery)[0].reason == "DELIVERED"
+    assert log.progress.final_root == log.executor.get_state(GAMMA).root
+    kinds = {key.split("/")[0] for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries()}
+    assert kinds.isdisjoint({"segment", "assertion", "effect", "signers", "outbox", "in_flight", "in_transit"})
+
+
+@pytest.mark.parametrize(("heights", "step_ms"), [(WINDOW_HEIGHTS - 1, 10 * WINDOW_MS), (5 * WINDOW_HEIGHTS, 1)])
+def test_W11_window_needs_both_its_time_and_its_heights(heights: int, step_ms: int) -> None:
+    log = SecuredLog()
+    log.run(log.bundle(send(USER, 7)))
+    log.attest(log.make_assertion())
+    for _ in range(heights):
+        log.run(step_ms=step_ms)
+    assert log.progress.final == 0
+    log.run(step_ms=WINDOW_MS)
+    assert log.progress.final == 1
+
+
+def test_W7_certified_outbox_root_releases_nothing() -> None:
+    log = SecuredLog()
+    log.run(bundle := log.bundle(send(USER, 7)))
+    log.run()
+    message = CrossRollupMessage(GAMMA, ALPHA, "gold", USER.public_key, USER.public_key, 7, bundle.id, 0, 0)
+    assert log.attest(RootAttestation(GAMMA, 1, 1, bytes(32), bytes(32), compute_root([message.to_bytes()]))) == ""
+    delivery = MessageDelivery(message, 1, MerklePath.build((message.to_bytes(),), 0))
+    assert log.run(delivery.item_bytes)[0].reason == "NO_PROOF"
+
+
+def test_W7_false_yes_is_void_and_slashes_its_signers_only_once_it_is_final() -> None:
+    log = SecuredLog()
+    log.run(theft := log.bundle(send(THIEF, 500), within=8))
+    certify(log, theft)
+    height = log.validator.height
+    log.run(log.bundle(send(USER, 7)))
+    assert not log.executor.is_frozen(GAMMA)
+    assert [each.offence for each in log.executor.disputes] == ["a false YES"]
+    assertion = log.make_assertion()
+    assert assertion.results[0] == Void(theft.id)
+    assert (log.attest(assertion, (1, 2)), log.list_slashed()) == ("", [])
+    log.pass_window()
+    log.deliver()
+    assert (log.list_slashed(), log.get_finality(theft, height)) == ([0, 1], Finality.VOID)
+    assert (log.get_gold(THIEF), log.get_gold(USER)) == (0, FUNDS + 7)
+
+
+def test_W7_forgotten_void_step_is_never_reported_as_final(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(finality, "VOID_SLOTS", 2)
+    log = SecuredLog()
+    log.run(*(bundles := [log.bundle(send(THIEF, 1)) for _ in range(3)]))
+    log.attest(log.make_assertion())
+    log.pass_window()
+    assert [log.get_finality(each, 1) for each in bundles] == [None, Finality.VOID, Finality.VOID]
+    assert log.list_slashed() == []
+
+
+@pytest.mark.parametrize("change", [{"amount": FUNDS + 1}, {"source": 9}, {"destination": 9}, {"destination": 0}])
+def test_W7_unchallenged_false_export_creates_no_assets(change: dict[str, int]) -> None:
+    log = SecuredLog()
+    log.run(log.bundle(send(USER, 7)))
+    assertion = log.make_assertion()
+    (result,) = assertion.results
+    assert isinstance(result, Applied)
+    assert result.export is not None
+    log.attest(replace(assertion, results=(replace(result, export=replace(result.export, **change)),)))
+    log.pass_window()
+    assert (log.progress.final, log.deliver()) == (1, [])
+    assert log.validator.get_system_value(f"reserve/{GAMMA}/gold") == FUNDS
+
+
+def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
+    log = SecuredLog()
+    log.run(refused := log.bundle(send(USER, 7), within=8))
+    certify(log, refused, Verdict.NO)
+    log.run(log.bundle(send(USER, 7), within=8))
+    assert log.run(log.bundle(send(USER, FUNDS)))[0].status is Status.PENDING
+    for _ in range(8):
+        log.run()
+    assert log.validator.is_suspended(GAMMA)
+    assertion = log.make_assertion()
+    assert log.upload(AccountAssertion(assertion), SEATS[2]) == "UPLOAD_NOT_ALLOWED"
+    log.run(step_ms=WINDOW_MS)
+    assert log.upload(AccountAssertion(assertion), USER) == "UPLOAD_NOT_ALLOWED"
+    log.run(log.bundle(leg(USER, "bond", BOND, rollup=SYSTEM_NAMESPACE)))
+    assert log.upload(AccountAssertion(assertion), USER) == ""
+    log.pass_window()
+    log.deliver()
+    assert log.get_gold(USER) == 2 * FUNDS
+
+
+def test_W2_delivery_and_input_from_another_rollup_are_steps() -> None:
+    log, amount = SecuredLog(), OutputReference(0, "amount")
+    access = ((make_balance_key("gold", USER.public_key), AccessMode.WRITE),)
+    burn = replace(leg(USER, "burn", "gold", 5, rollup=ALPHA), access=access)
+    mint = leg(USER, "mint", "gold", THIEF.public_key, 5)
+    pay = leg(USER, "transfer", "gold", THIEF.public_key, amount)
+    log.run(bundle := log.bundle(burn, mint, pay, within=8))
+    assumption = compute_assumption((), [(0, "amount", 5)])
+    assert log.attest(VerdictAttestation(GAMMA, bundle.id, Verdict.YES, "", (), assumption)) == ""
+    log.run(log.bundle(leg(USER, "send", GAMMA, "gold", THIEF.public_key, 3, rollup=ALPHA)))
+    log.deliver()
+    assert [type(each) for each in log.make_assertion().results] == [Applied, Applied]
+    assert log.get_gold(THIEF, GAMMA) == 13
+
+
+@pytest.mark.parametrize(
+    ("legs", "within", "reason"),
+    [
+        ((leg(USER, "burn", "gold", 1), leg(USER, "mint", "gold", USER.public_key, 1, rollup=ALPHA)), 8, "NOT_FINAL"),
+        ((send(USER, 1), leg(USER, "set", "kv/a", OutputReference(0, "amount"), rollup=ALPHA)), 8, "NOT_FINAL"),
+        ((send(USER, 1), leg(USER, "set", "kv/a", 1, rollup=ALPHA)), 0, "BAD_DECIDE_WITHIN"),
+        ((send(USER, 1),), 1, "BAD_DECIDE_WITHIN"),
+    ],
+)
+def test_W3_nothing_leaves_with_a_verdict(legs: tuple[Leg, ...], within: int, reason: str) -> None:
+    log = SecuredLog()
+    assert log.run(log.bundle(*(replace(each, access=()) for each in legs), within=within))[0].reason == reason
+
+
+def test_W4_steps_beyond_the_gas_budget_are_refused_and_a_full_segment_closes_at_once() -> None:
+    log = SecuredLog()
+    results = log.run(*[log.bundle(send(USER, 1)) for _ in range(251)])
+    assert [each.reason for each in results] == [""] * 250 + ["GAS_FULL"]
+    log.run(*[log.bundle(send(USER, 1)) for _ in range(10)], step_ms=500)
+    assert (log.progress.closed, log.progress.closed_steps) == (1, 256)
+
+
+def test_W6_rollup_without_assertions_stops_admitting_bundles(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(segments, "MAX_UNASSERTED_SEGMENTS", 1)
+    log = SecuredLog()
+    log.run(log.bundle(send(USER, 1)))
+    assertion = log.make_assertion()
+    assert log.run(log.bundle(send(USER, 1)))[0].reason == "PENDING_FULL"
+    log.attest(assertion)
+    assert log.run(log.bundle(send(USER, 1)))[0].status is Status.COMMIT
+
+
+def test_W10_assertion_must_continue_its_predecessor_and_fit(monkeypatch: pytest.MonkeyPatch) -> None:
+    log = SecuredLog()
+    log.run(log.bundle(send(USER, 1)))
+    true = log.make_assertion()
+    for change in ({"segment": 1}, {"start_root": bytes(32)}, {"results": true.results * 2}):
+        assert log.attest(replace(true, **change)) == "STALE"
+    with monkeypatch.context() as patch:
+        patch.setattr(assertions, "MAX_OPEN_EFFECTS", 0)
+        assert log.attest(true) == "PENDING_FULL"
+    assert [log.attest(true), log.attest(true)] == ["", "STALE"]
+
+
+def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> None:
+    log = SecuredLog(make_secured_genesis(epoch_ms=2**40, unbonding_ms=1))
+    log.run(bundle := log.bundle(send(USER, 1), within=8))
+    certify(log, bundle)
+    log.run(log.bundle(leg(SEATS[0], "unbond", BOND, rollup=SYSTEM_NAMESPACE)))
+    assertion = log.make_assertion()
+    assert (log.attest(assertion), log.validator.lacks_bond(GAMMA, 0)) == ("UNBONDED", True)
+
+    def release() -> int:
+        """Return the stake that is still held after its unbonding period, a thousand blocks from now."""
+        system, account = Journal(log.validator.get_state(SYSTEM_NAMESPACE)), SEATS[0].public_key
+        system.set("epoch", 100)
+        for time_ms in (1, 10):
+            block = BlockContext(log.validator.height + 1_000, log.validator.time_ms + time_ms)
+            pay_out_unbonded(system, block, get_staking_rules(log.genesis))
+        return read_stake(system.get, account).unbonding
+
+    assert (log.attest(assertion, (1, 2)), release()) == ("", BOND)
+    log.pass_window()
+    assert release() == 0
