@@ -119,6 +119,7 @@ nav:
       - specs/wrappers.md
       - specs/directory.md
       - specs/execution-clients.md
+      - specs/validity.md
       - specs/objects.md
       - specs/messages.md
       - specs/p2p.md

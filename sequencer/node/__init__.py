@@ -7,6 +7,7 @@ store      durable storage
 http       an HTTP and JSON-RPC server that knows nothing of the chain
 rpc        the node's API on that server
 executor   the parts that only an executor with an execution client runs
+prover     the prover of validity rollups, which runs beside the nodes
 
 `bridge` connects to the L1. The other modules handle signals and report health, logs and metrics.
 """

@@ -12,6 +12,7 @@ results    what executing a block produces, and proofs of it
 light      the verification of those proofs
 host       the inputs and outputs of the replica
 state      Merkle trees of keys and values
+validity   the statements and verification of validity proofs
 ethereum   Ethereum's formats
 codec      the canonical encoding
 crypto     hashes, signatures and threshold encryption

@@ -42,6 +42,7 @@ class Tag(bytes, enum.Enum):
     SNAPSHOT_CHUNK = b"ssq-snap"
     ROLLUP_STATE = b"ssq-rsta"
     CLAIM = b"ssq-clam"
+    ACCOUNT_KEY = b"ssq-akey"
     RECIPIENTS = b"ssq-rcpt"
     ENCRYPTION_LABEL = b"ssq-labl"
     PLAINTEXT_MARKER = b"ssq-mark"

@@ -97,9 +97,10 @@ def test_tracked_files_contain_no_local_path_registry_address_or_private_key() -
     assert [path for path in get_tracked() if LOCAL_TEXT.search((ROOT / path).read_text(errors="replace"))] == []
 
 
-def test_cargo_lock_names_only_the_public_index() -> None:
+@pytest.mark.parametrize("crate", ["native", "native/prover"])
+def test_cargo_lock_names_only_the_public_index(crate: str) -> None:
     """Cargo records this name even when it downloads from a mirror, so the file can be committed."""
-    packages = tomllib.loads((ROOT / "native/Cargo.lock").read_text())["package"]
+    packages = tomllib.loads((ROOT / crate / "Cargo.lock").read_text())["package"]
     assert {each.get("source") for each in packages} == {None, "registry+https://github.com/rust-lang/crates.io-index"}
 
 

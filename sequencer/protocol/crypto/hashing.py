@@ -49,6 +49,7 @@ class Tag(bytes, enum.Enum):
     ROLLUP_STATE = b"ssq-rsta"
     CLAIM = b"ssq-clam"
     RECIPIENTS = b"ssq-rcpt"
+    ACCOUNT_KEY = b"ssq-akey"
     ENCRYPTION_LABEL = b"ssq-labl"
     PLAINTEXT_MARKER = b"ssq-mark"
     PVSS_DEALING = b"ssq-deal"

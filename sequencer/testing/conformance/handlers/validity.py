@@ -1,0 +1,31 @@
+"""The handler for the statements of specs/validity.md."""
+
+from __future__ import annotations
+
+from sequencer.api.encoding import to_hex
+from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.state import list_genesis_balances, make_domain
+from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
+from sequencer.testing.conformance.vectors import Json, from_hex
+
+
+def _run_steps(given: Json) -> Json:
+    domain = make_domain(from_hex(given["chain_id"]), given["rollup"])
+    ledger = Ledger(domain, list_genesis_balances((key, int(value)) for key, value in given["state"].items()))
+    first = ledger.state.compute_digest(domain)
+    for number, step in enumerate(given["steps"]):
+        payer, recipient = (hash_balance_key(step[role]) if step[role] else NOBODY for role in ("payer", "recipient"))
+        ledger.run(Payment(number, payer, recipient, int(step["amount"])))
+    state = ledger.state
+    return {
+        "first": to_hex(first),
+        "last": to_hex(state.compute_digest(domain)),
+        "root": to_hex(state.root),
+        "step_chain": to_hex(state.step_chain),
+        "void_chain": to_hex(state.void_chain),
+        "size": state.size,
+        "void_steps": ledger.void_steps,
+    }
+
+
+HANDLERS = {"validity_statement": _run_steps}

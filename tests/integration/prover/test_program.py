@@ -1,0 +1,37 @@
+"""Building and running the prover."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.validity.keys import AGGREGATE_KEY, FOLD_KEY, FOLD_KEY_DIGEST
+from tests.support.errors import raises
+from tests.support.tools import needs_prover
+
+
+def test_missing_cargo_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with raises(LocalError, "prover.build"):
+        build_prover()
+
+
+@pytest.mark.slow
+@needs_prover
+def test_circuits_have_the_pinned_keys() -> None:
+    with ProverProgram(build_prover()) as program:
+        is_pinned = program.compute_keys() == (FOLD_KEY, FOLD_KEY_DIGEST, AGGREGATE_KEY)
+    assert is_pinned, "run scripts/pin_verifier_keys.py"
+
+
+@pytest.mark.slow
+@needs_prover
+def test_death_of_the_program_is_reported() -> None:
+    with ProverProgram(build_prover()) as program:
+        program.process.kill()
+        with raises(LocalError, "prover.exited"):
+            program.compute_keys()
