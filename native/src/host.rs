@@ -7,8 +7,12 @@ use std::{collections::BTreeMap, sync::mpsc, thread};
 
 use corosensei::Yielder;
 use revm::primitives::{Address, B256};
+use revm::state::Bytecode;
 
 use crate::messages::Request;
+
+/// The nonce, the balance and the code hash.
+const ACCOUNT_BYTES: usize = 8 + 32 + 32;
 
 pub enum Query {
     Account(Address),
@@ -17,6 +21,17 @@ pub enum Query {
     BlockHash(u64),
     /// The block and the origin that a call to the chain with this id sees.
     Chain(u64),
+}
+
+impl Query {
+    /// Return whether an answer of this length can be parsed. The caller's state may be hostile.
+    pub fn accepts(&self, length: usize) -> bool {
+        match self {
+            Self::Account(_) => length == 0 || length == ACCOUNT_BYTES,
+            Self::Storage(..) | Self::BlockHash(_) => length <= B256::len_bytes(),
+            Self::Code(_) | Self::Chain(_) => true,
+        }
+    }
 }
 
 pub enum Suspension {
@@ -42,6 +57,8 @@ pub struct Host<'a> {
     trace_bytes_left: Cell<usize>,
     /// revm does not cache these, and a read takes far longer than the 20 gas of BLOCKHASH pay for.
     pub block_hashes: RefCell<BTreeMap<(u64, u64), B256>>,
+    /// The code that this run has read, if it does not share the thread's cache. Many accounts can have the same code.
+    pub private_code: Option<RefCell<BTreeMap<(u64, B256), Bytecode>>>,
 }
 
 impl<'a> Host<'a> {
@@ -54,6 +71,7 @@ impl<'a> Host<'a> {
             slice_end: Cell::new(request.transaction.gas.saturating_sub(request.gas_per_slice)),
             trace_bytes_left: Cell::new(request.tracer.as_ref().map_or(usize::MAX, |tracer| tracer.max_bytes)),
             block_hashes: RefCell::default(),
+            private_code: (!request.shares_code).then(RefCell::default),
         }
     }
 

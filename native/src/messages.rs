@@ -15,6 +15,8 @@ pub struct Request {
     /// The initial transient storage of every chain, as address, slot and value.
     pub transient: Vec<(Address, B256, B256)>,
     pub gas_per_slice: u64,
+    /// Whether the run may read and fill the thread's code cache. Otherwise it reads all code from the caller's state.
+    pub shares_code: bool,
     pub tracer: Option<TracerOptions>,
 }
 

@@ -36,7 +36,7 @@ impl Run {
     /// Run one slice, and return the response if it was the last.
     ///
     /// A slice waits for another thread without the GIL, for at most `wait_seconds`, or without limit if that is `None`.
-    /// Raises `ValueError` if the request is invalid, and `OverflowError` if the trace is too large.
+    /// Raises `ValueError` if the request or state is invalid, and `OverflowError` if the trace is too large.
     fn step<'py>(
         &mut self,
         state: &Bound<'py, PyAny>,
@@ -88,5 +88,9 @@ fn read(state: &Bound<'_, PyAny>, chain_id: u64, query: &Query) -> PyResult<Vec<
         Query::BlockHash(number) => state.call_method1(intern!(py, "read_block_hash"), (chain_id, number)),
         Query::Chain(other) => state.call_method1(intern!(py, "open_chain"), (other,)),
     }?;
-    Ok(answer.extract::<&[u8]>()?.to_vec())
+    let answer = answer.extract::<&[u8]>()?;
+    if !query.accepts(answer.len()) {
+        return Err(PyValueError::new_err("the state has a malformed value"));
+    }
+    Ok(answer.to_vec())
 }

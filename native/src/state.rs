@@ -36,12 +36,19 @@ impl CodeCache {
 pub struct State<'a>(pub &'a Host<'a>);
 
 impl State<'_> {
-    fn load_code(self, hash: B256) -> Bytecode {
+    fn read_code(self, hash: B256) -> Bytecode {
         let bytes = Bytes::from(self.0.read(Query::Code(hash)));
-        let is_authentic = keccak256(&bytes) == hash; // One rollup's faulty genesis must not affect the others.
         // A genesis or an override can contain code that only starts like an EIP-7702 delegation.
-        let code = Bytecode::new_raw_checked(bytes.clone()).unwrap_or_else(|_| Bytecode::new_legacy(bytes));
-        if is_authentic {
+        Bytecode::new_raw_checked(bytes.clone()).unwrap_or_else(|_| Bytecode::new_legacy(bytes))
+    }
+
+    fn load_shared_code(self, hash: B256) -> Bytecode {
+        if let Some(code) = CODE_CACHE.with_borrow(|cache| cache.codes.get(&hash).cloned()) {
+            return code;
+        }
+        let code = self.read_code(hash);
+        // One rollup's faulty genesis must not affect the others.
+        if keccak256(code.original_byte_slice()) == hash {
             CODE_CACHE.with_borrow_mut(|cache| cache.insert(hash, code.clone()));
         }
         code
@@ -63,8 +70,12 @@ impl DatabaseRef for State<'_> {
     }
 
     fn code_by_hash_ref(&self, hash: B256) -> Result<Bytecode, Infallible> {
-        let cached = CODE_CACHE.with_borrow(|cache| cache.codes.get(&hash).cloned());
-        let code = cached.unwrap_or_else(|| self.load_code(hash));
+        let code = match &self.0.private_code {
+            Some(codes) => {
+                codes.borrow_mut().entry((self.0.chain_id.get(), hash)).or_insert_with(|| self.read_code(hash)).clone()
+            }
+            None => self.load_shared_code(hash),
+        };
         self.0.grow_trace(2 * code.len()); // The prestate tracer lists the code in hexadecimal.
         Ok(code)
     }

@@ -115,6 +115,8 @@ class Engine(NamedTuple):
 
     None waits until it has finished, which makes the number of slices deterministic.
     """
+    shares_code: bool = True
+    """Whether to use the thread's cache of analysed code, which spares reads and so would change a witness (W9)."""
 
     def execute(
         self,
@@ -131,13 +133,14 @@ class Engine(NamedTuple):
         Journals are written only in the last slice, so the caller may close the generator before that.
 
         Raises:
-            InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31).
+            InvariantViolation: The caller has not checked the transaction, its fee or its sender's balance (A31), or
+                the state has a malformed value.
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
-        request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots, GAS_PER_SLICE, tracer
+        request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots
         reader = _StateReader(environment.chain_id, transaction.sender, journal, find_journal)
-        run = native.extension.Run(_encode(request))
+        run = native.extension.Run(_encode((*request, GAS_PER_SLICE, self.shares_code, tracer)))
         try:
             while (encoded := run.step(reader, self.wait_seconds)) is None:
                 yield

@@ -18,11 +18,14 @@ def make_evm_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | Non
     `Engine` explains the wait.
     """
     require_engine(rollup.name)
-    return partial(EvmVM, rollup, rollup.apply_gas_rate(genesis.parameters), Engine(wait_seconds=wait_seconds))
+    engine = Engine(wait_seconds=wait_seconds, shares_code=not rollup.is_secured)
+    return partial(EvmVM, rollup, rollup.apply_gas_rate(genesis.parameters), engine)
 
 
 def make_rollup_factory(rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None) -> VMFactory:
     """Return the factory of the VMs with which the engine executes the rollup."""
     if rollup.is_embedded_evm:
         return make_evm_factory(rollup, genesis, wait_seconds)
-    return partial(ExternalEvmVM, rollup.id, make_evm_factory(rollup, genesis))
+    # Only the replay of a secured rollup's step pauses between slices.
+    make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.is_secured else None)
+    return partial(ExternalEvmVM, rollup.id, make_vm)
