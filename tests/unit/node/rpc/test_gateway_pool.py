@@ -38,6 +38,14 @@ def test_A39_transactions_of_a_dropped_wrapper_are_wrapped_again_in_order() -> N
     assert [take(pool, False), take(pool, True), take(pool, True), take(pool, True)] == [[0, 1], [0, 1], [2], []]
 
 
+def test_W3_single_wrappers_take_one_transaction_each_and_senders_take_turns() -> None:
+    pool = TransactionPool()
+    first, second = add(pool, 0), add(pool, 1)
+    pool.add(other := sign_transaction(first, bytes([2]) * 32), RICH, 1, 0)
+    wrappers = [[each.transaction for each in pool.take(1, lambda _: True, is_single=True)] for _ in range(4)]
+    assert wrappers == [[first], [other], [second], []]
+
+
 def test_A39_skipped_transaction_is_wrapped_three_times_and_then_reported() -> None:
     pool = TransactionPool()
     signed = add(pool, 0)

@@ -33,6 +33,8 @@ from sequencer.protocol.primitives import Digest
 
 MAX_PLAIN_WRAPPERS = 8
 """The undecided plain wrappers. Further transactions wait in the pool, such as while the gas budget is spent."""
+MAX_SINGLE_WRAPPERS = 256
+"""The same on a secured rollup, where each holds one transaction (W3). Together they hold about as much gas."""
 CLIENT_SEAL_SECONDS = 1.0
 """An execution client's nonces are read this long after a commit, and at most this often for one sender."""
 MAX_ACCOUNT_READS = 256
@@ -158,12 +160,19 @@ class Gateway:
             self._wakeup, height = trio.Event(), self._node.get_executed_state().height
             if self._pool.entries and not (self._wrappers and height == packed_height):
                 with suppress(*_FAILURES):
-                    while len(self._wrappers) < MAX_PLAIN_WRAPPERS and await self._send_wrapper():
+                    while self._has_room() and await self._send_wrapper():
                         packed_height = height
 
+    def _has_room(self) -> bool:
+        if not self.rollup.is_secured:
+            return len(self._wrappers) < MAX_PLAIN_WRAPPERS
+        gas = sum(entry.transaction.gas for (entry,) in self._wrappers.values())
+        return len(self._wrappers) < MAX_SINGLE_WRAPPERS and gas < MAX_PLAIN_WRAPPERS * MAX_WRAPPER_GAS
+
     async def _send_wrapper(self) -> bool:
-        base_fee = await self.source.get_base_fee()
-        if not (entries := self._pool.take(base_fee, lambda each: not self._payer.spend_gas(each.sender, each.gas))):
+        base_fee, is_single = await self.source.get_base_fee(), self.rollup.is_secured
+        entries = self._pool.take(base_fee, lambda each: not self._payer.spend_gas(each.sender, each.gas), is_single)
+        if not entries:
             return False
         leg = make_plain_leg(self.rollup.id, [each.transaction for each in entries], self._payer.address)
         try:

@@ -112,8 +112,11 @@ class TransactionPool:
         unseen = 0 if seen is None else max(0, self._arrivals - seen)
         return list(islice(reversed(self._recent), unseen))[::-1], self._arrivals
 
-    def take(self, base_fee: int, try_spend: Callable[[Transaction], bool]) -> list[Entry]:
-        """Mark and return the transactions of the next wrapper. Senders take turns, and `try_spend` rations them."""
+    def take(self, base_fee: int, try_spend: Callable[[Transaction], bool], is_single: bool = False) -> list[Entry]:
+        """Mark and return the transactions of the next wrapper. Senders take turns, and `try_spend` rations them.
+
+        A wrapper for a secured rollup `is_single`, so it gets at most one transaction (W3).
+        """
         taken, gas, size = list[Entry](), 0, 0
         for sender, queue in list(self._queues.items()):
             for entry in (each for each in queue.list_executable() if not each.is_wrapped):
@@ -126,6 +129,8 @@ class TransactionPool:
                 entry.is_wrapped, gas, size = True, gas + transaction.gas, size + added
                 taken.append(entry)
                 self._queues[sender] = self._queues.pop(sender)
+                if is_single:
+                    return taken
         return taken
 
     def settle(self, entries: Iterable[Entry], is_committed: bool, now: float) -> None:
