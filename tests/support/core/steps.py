@@ -1,0 +1,50 @@
+"""Secured rollups that check each of their steps against a replay from its witness."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from scripts.benchmarks.secured_rollup import SecuredEvm, SecuredRollup
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.steps import AppliedStep, make_witness, replay_step
+
+
+class CheckedRollup(SecuredRollup):
+    def apply(self, step: Step) -> AppliedStep:
+        before, blocks = self.state, len(self.vm.sealed)
+        witness, applied = make_witness(self.vm, before, step), self.vm.apply(step)
+        assert self.replay(step, witness, before) == applied.result
+        assert self.state.update(applied.undo).root == before.root
+        if applied.failure is None:
+            assert isinstance(applied.result, Applied)
+            assert applied.result.root == self.state.root
+        else:
+            assert (applied.result, applied.undo, len(self.vm.sealed)) == (Void(step.item_id), {}, blocks)
+        return applied
+
+    def replay(self, step: Step, witness: Sequence[bytes], state: StateTree | None = None) -> StepResult | None:
+        return run_to_end(replay_step(self.vm, (state or self.state).root, witness, step))
+
+    def get_reason(self, step: Step) -> str | None:
+        """Apply a step and return why it is void."""
+        failure = self.apply(step).failure
+        return None if failure is None else failure.reason
+
+    def get_export(self, step: Step) -> CrossRollupMessage | None:
+        """Apply a step, which must not be void."""
+        applied = self.apply(step)
+        assert isinstance(applied.result, Applied), applied.failure
+        return applied.result.export
+
+    def check_every_node_is_needed(self, step: Step) -> None:
+        witness = make_witness(self.vm, self.state, step)
+        assert self.replay(step, witness[::-1]) is not None
+        for index in range(len(witness)):
+            assert self.replay(step, witness[:index] + witness[index + 1 :]) is None
+
+
+class CheckedEvm(CheckedRollup, SecuredEvm):
+    pass
