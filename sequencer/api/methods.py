@@ -16,6 +16,7 @@ from msgspec import Meta, Struct, field
 from sequencer.api import claims, ethereum, results
 from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import Channel, RawTransaction, TransactionObject
 from sequencer.protocol.errors import DecodeError
 
@@ -347,6 +348,8 @@ GET_STAKES = Method("seq_getStakes", StakesParams, results.StakesResponse)
 """Returns the stakes of the validators and candidates, or that of one account."""
 GET_SLASHINGS = Method("seq_getSlashings", SlashingsParams, list[results.SlashingInfo])
 """Returns a page of slashings, oldest first. An empty list marks the end."""
+GET_SECURITY = Method("seq_getSecurity", NoParams, list[SecurityInfo])
+"""Returns the provisional and final heights, the open windows and the challenges of each secured rollup."""
 VOTES = Method("seq_votes", NoParams, list[results.ViewInfo], is_open_during_alarm=True)
 """Returns who voted in the latest views, oldest first."""
 ROLLUPS = Method("seq_rollups", NoParams, list[results.RollupInfo], is_open_during_alarm=True)

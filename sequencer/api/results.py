@@ -17,8 +17,9 @@ from typing import Annotated, Literal, TypeAlias
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, ReasonText, StateValueText, documented_as
-from sequencer.protocol.chain.genesis import RollupKind
+from sequencer.protocol.chain.genesis import RollupKind, Security
 from sequencer.protocol.results.executed import VerdictSource
+from sequencer.protocol.security.records import StepStatus
 
 MAX_BLOCKS_PER_QUERY = 100
 
@@ -137,6 +138,8 @@ class ReceiptResponse(TransactionInfo, frozen=True, kw_only=True):
     proof: Hex | None
     finality: Finality | None = None
     """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
+    steps: dict[str, StepStatus | None] = field(default_factory=dict)
+    """After a commit, the status on each secured rollup. It is None once the node no longer knows it (W7)."""
 
 
 SendResponse: TypeAlias = Annotated[TransactionStatus, documented_as(TransactionStatus, ReceiptResponse)]
@@ -257,6 +260,8 @@ class BundleReceiptResponse(Struct, frozen=True):
     proof: Hex | None
     finality: Finality | None = None
     """None until there is a proof. The outcome is then `certified` by a quorum, and later `anchored` on the L1."""
+    steps: dict[str, StepStatus | None] = field(default_factory=dict)
+    """After a commit, the status on each secured rollup. It is None once the node no longer knows it (W7)."""
 
 
 class L1ReaderStatus(Struct, frozen=True):
@@ -479,6 +484,9 @@ class RollupStatus(Struct, frozen=True):
     """Whether this executor stopped executing it after failing to apply a committed bundle (A12)."""
     evm_chain_id: int | None = None
     """The EIP-155 chain id, if the rollup executes Ethereum transactions."""
+    security: Security = Security.ATTESTED
+    final_height: int | None = None
+    """On a secured rollup, all steps up to this height are final and their exports are released (W7)."""
 
 
 class StateUsage(Struct, frozen=True):
@@ -626,19 +634,19 @@ class StakesResponse(Struct, frozen=True):
 
 
 class SlashingInfo(Struct, frozen=True):
-    """An account that has lost its stake because its validator equivocated (K3)."""
+    """An account that has lost its stake because it equivocated or signed a false result (K3, W5)."""
 
     index: int
     account: Hex32
     name: str | None
     rule: str
-    """The offence: `X1` to `X6`, or `B1` for two L1 checkpoints."""
+    """The offence: `X1` to `X6`, `B1` for two L1 checkpoints, `W7` for a false YES or `W12` for a false assertion."""
     epoch: int
     """The epoch of the offence."""
     height: U64
-    """The block that ordered the accusation."""
+    """The block that took the stake."""
     amount: Amount
-    accuser: Hex32
+    accuser: Hex32 | None
     reward: Amount
     """The part of `amount` that the accuser received. The rest was burned."""
 

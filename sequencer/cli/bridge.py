@@ -74,7 +74,7 @@ app = typer.Typer(help="Move ether to and from the L1, and force transactions.")
 
 @app.command()
 def deposit(
-    rollup: Annotated[str, Argument(metavar="ROLLUP", help="An embedded rollup that has balances or an EVM.")],
+    rollup: Annotated[str, Argument(metavar="ROLLUP", help="An embedded or secured rollup with balances or an EVM.")],
     amount: Annotated[str, Argument(metavar="AMOUNT", help=_AMOUNT_HELP)],
     to: Annotated[
         str | None,
@@ -165,7 +165,7 @@ def withdraw(
             if not collect:
                 return {"status": "pending", "height": height}
             try:
-                await bridge.wait_until_anchored(height, wait)
+                await bridge.wait_until_anchored(height, wait, rollup)
             except L1Error as error:
                 if error.reason != "not_anchored":
                     raise

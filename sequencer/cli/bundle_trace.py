@@ -47,6 +47,7 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     if receipt["decided_at"] is not None:
         steps.append(f"height {receipt['decided_at']['height']}: {receipt['status']}")
     steps.append(explain(receipt))
+    steps += [f"its step on {name} is {status or 'no longer known'}" for name, status in receipt["steps"].items()]
     if receipt["is_final"]:
         steps.append(f"Save the proof with `sequencer proof receipt {receipt['id']} --out FILE`.")
     return steps

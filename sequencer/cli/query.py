@@ -45,6 +45,8 @@ def describe_rollup(rollup: Mapping[str, Any]) -> str:
         progress = f"resolved height {rollup['resolved_height']}"
     else:
         progress = f"not executed by this node, certified resolved height {rollup['certified_resolved_height']}"
+    if rollup["final_height"] is not None:
+        progress = f"{rollup['security']}, final height {rollup['final_height']}, {progress}"
     if rollup["evm_chain_id"]:
         progress = f"chain id {rollup['evm_chain_id']} at /evm/{rollup['name']}, {progress}"
     return f"{rollup['kind']}, {progress}{', suspended' if rollup['is_suspended'] else ''}"

@@ -38,6 +38,7 @@ class Problem(enum.StrEnum):
     JAILED = enum.auto()
     FROZEN = enum.auto()
     CLIENT_UNAVAILABLE = enum.auto()
+    NOT_WATCHING = enum.auto()
     NO_PEERS = enum.auto()
     NO_QUORUM = enum.auto()
     STARTING = enum.auto()
@@ -181,3 +182,5 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
     elif statistics.executor is not None and statistics.executor.client_error is not None:
         yield Problem.CLIENT_UNAVAILABLE, f"the execution client has not recovered: {statistics.executor.client_error}"
+    if statistics.executor is not None and statistics.executor.watcher_error is not None:
+        yield Problem.NOT_WATCHING, statistics.executor.watcher_error

@@ -94,6 +94,8 @@ class NodeCollector(Collector):
         yield _make_gauge("resolved_height", "Height up to which the rollup's items are resolved.", "rollup", resolved)
         yield _make_gauge("suspended", "1 if the rollup is suspended.", "rollup", suspended)
         yield _make_gauge("frozen", "1 if a certified result contradicts this executor's own.", "rollup", frozen)
+        final = {name: status.final_height for name, status in rollups.items()}
+        yield _make_gauge("final_height", "Height up to which a secured rollup's steps are final.", "rollup", final)
         usage = describe_state_usage(self.replica.engine.genesis, self.replica.engine)
         sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)

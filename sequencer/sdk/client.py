@@ -34,6 +34,7 @@ from sequencer.api.results import (
     SubmissionResponse,
     TransactionStatus,
 )
+from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import RawTransaction, make_transaction_object
 from sequencer.protocol.chain.directory import (
     ExecutorKey,
@@ -73,6 +74,7 @@ from sequencer.protocol.light.committees import VerifiedCommittees
 from sequencer.protocol.light.receipts import get_transaction_hashes
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.protocol.results.claims import ClaimProof
+from sequencer.protocol.security.records import StepStatus
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle
 from sequencer.sdk.directory import sync_directory
@@ -403,6 +405,23 @@ class Client(RpcCaller):
         """Return up to 100 slashings from index `start`, unverified."""
         return await self.request(methods.GET_SLASHINGS, methods.SlashingsParams(start))
 
+    async def get_security(self) -> list[SecurityInfo]:
+        """Return the node's report on each secured rollup."""
+        return await self.request(methods.GET_SECURITY, methods.NoParams())
+
+    async def wait_for_steps(self, item_id: Digest, seconds: float = math.inf) -> dict[str, StepStatus | None]:
+        """Wait until a decided item is provisional on no secured rollup, and return its status on each (W7).
+
+        The result is the node's report. Raise `NotFinalError` after `seconds`.
+        """
+        with anyio.move_on_after(seconds):
+            while True:
+                receipt = await self.get_receipt(item_id)
+                if receipt.is_final and StepStatus.PROVISIONAL not in receipt.steps.values():
+                    return receipt.steps
+                await anyio.sleep(ANCHOR_POLL_SECONDS)
+        raise NotFinalError(item_id, f"is still provisional after {seconds:g} s; see seq_getSecurity")
+
     async def transact(
         self,
         builder: BundleBuilder,
@@ -412,6 +431,7 @@ class Client(RpcCaller):
         channel: int = 0,
         no_wait: bool | None = None,
         encrypt: bool = False,
+        escape: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
         """Build and sign a new transaction, then proceed like `send_and_wait`. `signers` sign in addition to the payer.
@@ -419,13 +439,17 @@ class Client(RpcCaller):
         Concurrent calls get consecutive sequence numbers and distinct ids. If another client takes the number, this
         raises instead of signing again, because a node that lied about it could make the payer pay twice.
 
-        `no_wait` defaults to `encrypt`, because a decrypted bundle that waits is public before it has run.
+        `no_wait` defaults to `encrypt`, because a decrypted bundle that waits is public before it has run. With
+        `escape`, a bundle on one secured rollup commits without its executors, and is void if it cannot run (W3).
         """
         no_wait = encrypt if no_wait is None else no_wait
 
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
             sequence = account.pending_sequences[channel]
-            bundle = builder.build(payer, sequence, account.height, channel=channel, no_wait=no_wait)
+            within = 0 if escape else None
+            bundle = builder.build(
+                payer, sequence, account.height, channel=channel, decide_within=within, no_wait=no_wait
+            )
             signed = sign_bundle(make_unique(bundle), [payer, *signers])
             return await self.encrypt(signed, payer) if encrypt else signed
 

@@ -401,7 +401,7 @@ class ExecutionEngine(ExecutedState):
     def _follow_directory(self, genesis: Genesis) -> None:
         """Switch to the next epoch's directory. New rollups need the same preparations as a restore."""
         has_new_rollups, self.genesis = len(genesis.rollups) > len(self.genesis.rollups), genesis
-        if has_new_rollups:
+        if has_new_rollups or genesis.item_rules.securities:  # The rules of a secured rollup know its keys (W10).
             self._config = make_execution_config(genesis, self._external_rollups, self._vms)
             self._add_evm_histories(is_restored=False)
             self.outboxes.add_rollups(self._latest.states, self._config.is_external)

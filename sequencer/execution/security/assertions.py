@@ -9,7 +9,7 @@ from sequencer.execution.messaging.deliveries import get_in_flight
 from sequencer.execution.security import bonds
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.finality import finalize_segment
-from sequencer.protocol.chain.genesis import Security
+from sequencer.protocol.chain.genesis import Rollup, Security
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -42,13 +42,19 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
     return None
 
 
-def may_assert(context: RollupContext, account: Address) -> bool:
+def get_liable_account(rollup: Rollup, uploader: Address) -> Address:
+    """Return the account whose bond backs an uploaded assertion. The key of a seat acts for the seat's account."""
+    keys = rollup.executor_set.public_keys
+    return rollup.seat_accounts[keys.index(uploader)] if uploader in keys else uploader
+
+
+def may_assert(context: RollupContext, uploader: Address) -> bool:
     """Return whether an account may assert the next segment, which must be closed, without the executors."""
     read, rollup, parameters = context.system.get, context.rollup, context.parameters
     age_ms = context.block.time_ms - context.get_segment(context.progress.asserted).opened_ms
     is_overdue = age_ms >= min(parameters.challenge_ms, MAX_EXCLUSIVE_MS)
     has_executors = bonds.has_bonded_threshold(read, rollup, range(len(rollup.executors)), parameters)
-    return bonds.is_bonded(read, account, parameters) and (is_overdue or not has_executors)
+    return bonds.is_bonded(read, get_liable_account(rollup, uploader), parameters) and (is_overdue or not has_executors)
 
 
 def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequence[Address]) -> None:

@@ -110,7 +110,7 @@ class Supervisor:
             return "UPLOAD_STALE"
         if not assertions.may_assert(context, account):
             return "UPLOAD_NOT_ALLOWED"
-        self._admit_assertion(context, content.assertion, [account])
+        self._admit_assertion(context, content.assertion, [assertions.get_liable_account(context.rollup, account)])
         return None
 
     def _decode(self, account: Address) -> UploadContent | None:

@@ -29,7 +29,7 @@ from sequencer.protocol.light.trust import TrustedEpoch
 Role: TypeAlias = Literal["validator", "executor", "full node"]
 DurabilityName: TypeAlias = Literal["fsync", "os"]
 
-BEHAVIOURS = ("false-attestations",)
+BEHAVIOURS = ("false-attestations", "forged-exports")
 """Byzantine behaviours that a devnet executor can be given."""
 MAX_SEEDS = 128
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)

@@ -61,12 +61,16 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     if home.keys.is_validator:
         raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
     rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
-    signer = Ed25519Signer(seed)
+    signer, is_watching = Ed25519Signer(seed), not home.config.executor.behaviour
     if (seat := read_seat_file(home.path)) is not None and seat.rollup == rollup.id:
-        return ExecutorIdentity(rollup.id, seat.index, signer)
+        return ExecutorIdentity(rollup.id, seat.index, signer, is_watching)
     for index, executor in enumerate(rollup.executors):
         if executor.public_key == signer.public_key:
-            return ExecutorIdentity(rollup.id, index, signer)
+            return ExecutorIdentity(rollup.id, index, signer, is_watching)
+    if (
+        rollup.is_secured
+    ):  # Any node may execute and watch it. Its votes count only for the seat that has its key (W13).
+        return ExecutorIdentity(rollup.id, 0, signer, is_watching)
     raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")
 
 

@@ -47,6 +47,7 @@ from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import MAX_CHANNEL
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
+from sequencer.protocol.security.records import read_final_height
 
 if TYPE_CHECKING:
     from sequencer.api.results import L1ReaderStatus
@@ -390,6 +391,12 @@ def describe_rollups(genesis: Genesis, engine: ExecutionEngine, stored_height: H
             is_suspended=engine.is_suspended(rollup.id),
             is_frozen=engine.is_frozen(rollup.id),
             evm_chain_id=rollup.chain_id or None,
+            security=rollup.security,
+            final_height=(
+                min(stored_height, read_final_height(engine.get_system_value, rollup.id, engine.height))
+                if rollup.is_secured
+                else None
+            ),
         )
         for rollup in genesis.rollups
     )

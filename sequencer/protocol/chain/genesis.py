@@ -244,6 +244,11 @@ class Rollup(WireStruct, frozen=True):
         return self.security is not Security.ATTESTED
 
     @property
+    def has_bridge(self) -> bool:
+        """Whether validators know or check the rollup's withdrawals, so that it can hold L1 ether (B6, W14)."""
+        return self.kind is RollupKind.EMBEDDED or self.is_secured
+
+    @property
     def seat_accounts(self) -> tuple[Address, ...]:
         """The account that owns each executor's seat."""
         return tuple(each.account or each.public_key for each in self.executors)

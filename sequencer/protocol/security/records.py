@@ -105,7 +105,7 @@ class Upload(WireStruct, frozen=True):
         return self.received == self.size
 
 
-class Finality(str, enum.Enum):
+class StepStatus(str, enum.Enum):
     """The standing of a committed item on a secured rollup (W7)."""
 
     PROVISIONAL = "provisional"
@@ -182,13 +182,15 @@ def read_final_height(read: SystemReader, rollup: RollupId, height: Height) -> H
     return height if oldest is None else oldest.opened_height - 1
 
 
-def read_finality(read: SystemReader, rollup: RollupId, item_id: Digest, decided_height: Height) -> Finality | None:
+def read_step_status(
+    read: SystemReader, rollup: RollupId, item_id: Digest, decided_height: Height
+) -> StepStatus | None:
     """Return the standing of an item that committed at `decided_height`, or None if the state no longer tells."""
     if read(make_void_key(rollup, item_id)):
-        return Finality.VOID
+        return StepStatus.VOID
     if decided_height > read_final_height(read, rollup, decided_height):
-        return Finality.PROVISIONAL
-    return Finality.FINAL if decided_height > read_progress(read, rollup).forgotten_height else None
+        return StepStatus.PROVISIONAL
+    return StepStatus.FINAL if decided_height > read_progress(read, rollup).forgotten_height else None
 
 
 def is_liable(read: SystemReader, rollup: RollupId, account: Address, height: Height) -> bool:

@@ -138,7 +138,7 @@ class AttestationExchange:
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
                 self._pool.on_votes(votes)
                 effects.extend(pack_votes(votes))
-            if self._attester.watcher is not None:
+            if self._attester.watcher is not None and self._identity is not None and self._identity.is_watching:
                 effects.extend(self._attester.watcher.poll(self._engine.height))
         if self.client is not None and (call := self.client.poll()) is not None:
             effects.append(CallExecutionClient(call))

@@ -67,6 +67,8 @@ class ExecutorIdentity:
     index: int
     """The node's position in the rollup's executor set."""
     signer: Signer
+    is_watching: bool = True
+    """Whether it uploads challenges and assertions. Only a deliberately faulty executor does not (W13)."""
 
 
 @dataclass(frozen=True, slots=True)

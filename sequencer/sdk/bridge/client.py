@@ -10,7 +10,7 @@ import anyio
 
 from sequencer.api.errors import ErrorCode, describe_rejection, explain_abort
 from sequencer.api.results import DROPPED_STATUSES, AccountResponse
-from sequencer.protocol.chain.genesis import Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, decode_transaction, get_address
@@ -85,7 +85,7 @@ class Bridge:
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
-        if len(address) != (size := ADDRESS_BYTES if target.is_embedded_evm else 32):
+        if len(address) != (size := ADDRESS_BYTES if target.has_builtin_evm else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
@@ -161,7 +161,7 @@ class Bridge:
         return await self.client.wait_for_final(self.get_entry_id(record), seconds)
 
     async def start_withdrawal(self, owner: Account | bytes, rollup: str, payee: bytes, gwei: int) -> Height:
-        """Withdraw on a rollup, and return the height to pass to `wait_until_anchored` (B6).
+        """Withdraw on a rollup, and return the height to pass to `wait_until_anchored` with the rollup (B6).
 
         On an EVM rollup, `owner` is a secp256k1 private key.
 
@@ -170,8 +170,8 @@ class Bridge:
             NotFinalError: The withdrawal may still happen.
         """
         target = self._get_rollup(rollup)
-        if isinstance(owner, Account) == target.is_embedded_evm:
-            needed = "a secp256k1 key" if target.is_embedded_evm else "an Ed25519 account"
+        if isinstance(owner, Account) == target.has_builtin_evm:
+            needed = "a secp256k1 key" if target.has_builtin_evm else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         journal, sender = self.journal, owner.address if isinstance(owner, Account) else get_address(owner)
         step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
@@ -236,7 +236,10 @@ class Bridge:
                 refusal = RejectedError(error.code, error.message, error.data)
                 with self._reporting_pruned(item.id, journal, step) if is_resumed else nullcontext():
                     raise refusal from None
-        return (await evm.wait(item)).require_commit().height or 0
+        outcome = (await evm.wait(item)).require_commit()
+        if outcome.wrapper_id is None:
+            return outcome.height or 0
+        return (await self.client.wait_for_final(outcome.wrapper_id)).decided_height
 
     async def _is_known(self, item_id: Digest) -> bool:
         return (await self.client.get_receipt(item_id)).status not in ("unknown", *DROPPED_STATUSES)
@@ -251,10 +254,28 @@ class Bridge:
             problem = f"the earlier withdrawal 0x{item_id.hex()} can no longer run ({error.message}), but may have run"
             raise L1Error(f"{problem}; check the balance before withdrawing again", "outcome_unknown") from None
 
-    async def wait_until_anchored(self, height: Height, seconds: float = DEFAULT_WAIT_SECONDS) -> None:
-        """Wait until the contract has a checkpoint at or above `height`. Raise `L1Error` if time runs out."""
-        poller, problem = Poller(), "is a relayer running?"
+    async def _wait_for_release(self, rollup: Rollup, height: Height) -> Height:
+        """Return a height by which a secured rollup's withdrawals of `height` have reached the system state (W7)."""
+        poller = Poller()
+        while True:
+            status = await self.client.get_status()
+            if any(each.name == rollup.name and (each.final_height or 0) >= height for each in status.rollups):
+                return status.height
+            await poller.sleep()
+
+    async def wait_until_anchored(
+        self, height: Height, seconds: float = DEFAULT_WAIT_SECONDS, rollup: str | None = None
+    ) -> None:
+        """Wait until the contract has a checkpoint at or above `height`. Raise `L1Error` if time runs out.
+
+        If `rollup` is a secured one, the checkpoint must also follow the finality of its steps up to that height.
+        """
+        poller = Poller()
         with anyio.move_on_after(seconds):
+            if rollup is not None and (target := self._get_rollup(rollup)).is_secured:
+                problem = f"it is not yet final on {rollup}; see seq_getSecurity, and repeat the command later"
+                height = await self._wait_for_release(target, height)
+            problem = "is a relayer running?"
             while True:
                 is_frozen = False
                 try:
@@ -283,8 +304,8 @@ class Bridge:
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
-        if rollup.kind is not RollupKind.EMBEDDED or not (rollup.is_embedded_evm or has_balances(rollup)):
-            raise LocalError(f"rollup: {name} has no bridge; choose an embedded rollup that has balances or an EVM")
+        if not rollup.has_bridge or not (rollup.has_builtin_evm or has_balances(rollup)):
+            raise LocalError(f"rollup: {name} has no bridge; choose an embedded or secured one with balances or an EVM")
         return rollup
 
 

@@ -552,8 +552,8 @@ class EvmClient(AsyncResource):
 
     async def make_withdrawal(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Call:
         """Return the call that `withdraw` sends."""
-        if not self.client.genesis.l1 or self.get_rollup(rollup).executors:
-            raise LocalError("rollup: ether can be withdrawn only from an embedded rollup in a network with an L1")
+        if not self.client.genesis.l1 or not self.get_rollup(rollup).has_bridge:
+            raise LocalError("rollup: ether can be withdrawn only from an embedded or secured rollup, and needs an L1")
         if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":
             raise LocalError("rollup: its genesis lacks the Withdrawals contract")
         data = encode_call("withdraw(address)", payee or get_address(key))

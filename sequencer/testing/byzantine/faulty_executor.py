@@ -1,9 +1,8 @@
 """Falsify an executor's attestations, to demonstrate Byzantine behaviour on a devnet and in the simulator.
 
 A node with `"behaviour": "false-attestations"` executes correctly, but passes its votes through `falsify_votes`
-before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12).
-
-An attestation is a result that they sign.
+before it gossips them. Outcomes change only if enough executors do so to form a certificate (A9, A12). With
+`"forged-exports"`, it instead tries to steal from a secured rollup, as `forge_exports` describes.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from sequencer.protocol.items.attestation import (
+    Assertion,
     Attestation,
     ExecutorVote,
     RootAttestation,
@@ -19,11 +19,15 @@ from sequencer.protocol.items.attestation import (
     VerdictAttestation,
     compute_attestation_signing_bytes,
 )
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.steps import L1_DESTINATION, Applied, Void
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.attestation.attester import ExecutorIdentity
 
 FORGED_REASON = "FALSE@legs[0].conditions[0]"
 """The reason given when a YES verdict is turned into NO."""
+THIEF, STOLEN_GWEI = (0xBAD).to_bytes(20), 10**9
 
 
 def falsify(attestation: Attestation) -> Attestation:
@@ -35,6 +39,25 @@ def falsify(attestation: Attestation) -> Attestation:
     if isinstance(attestation, RootAttestation):
         return replace(attestation, state_root=bytes(byte ^ 0xFF for byte in attestation.state_root))
     return replace(attestation, height=attestation.height + 1_000)
+
+
+def forge_exports(attestation: Attestation) -> Attestation:
+    """Turn each NO into YES, and assert that each void step has withdrawn `STOLEN_GWEI` to `THIEF`."""
+    if isinstance(attestation, VerdictAttestation):
+        return replace(attestation, verdict=Verdict.YES, reason="")
+    if not isinstance(attestation, Assertion):
+        return attestation
+    results = list(attestation.results)
+    for index, result in enumerate(results):
+        if isinstance(result, Void):
+            payee, origin = THIEF.rjust(32, b"\0"), (result.item_id, 0, 0)
+            export = CrossRollupMessage(attestation.rollup, L1_DESTINATION, ETHER, payee, payee, STOLEN_GWEI, *origin)
+            results[index] = Applied(attestation.get_root(index), export)
+    return replace(attestation, results=tuple(results))
+
+
+FORGERIES = {"false-attestations": falsify, "forged-exports": forge_exports}
+"""What each behaviour does to an attestation."""
 
 
 def falsify_votes(

@@ -18,7 +18,7 @@ from sequencer.node.node import NodeHooks
 from sequencer.node.runtime.driver import Core
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.core import ByzantineCore
-from sequencer.testing.byzantine.faulty_executor import falsify_votes
+from sequencer.testing.byzantine.faulty_executor import FORGERIES, falsify_votes
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 
 
@@ -35,7 +35,8 @@ def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
     if home.config.devnet.behaviours:
         hooks = replace(hooks, wrap_replica=partial(_wrap_replica, home.config.devnet))
     if home.config.executor.behaviour and (identity := find_executor_identity(home)) is not None:
-        hooks = replace(hooks, transform_votes=partial(falsify_votes, home.genesis.chain_id, identity))
+        forge = FORGERIES[home.config.executor.behaviour]
+        hooks = replace(hooks, transform_votes=partial(falsify_votes, home.genesis.chain_id, identity, forge=forge))
     return hooks
 
 

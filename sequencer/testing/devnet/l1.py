@@ -14,7 +14,7 @@ from msgspec import structs
 from sequencer.api.encoding import to_hex
 from sequencer.api.l1_urls import resolve_urls
 from sequencer.api.mnemonic import ACCOUNT_COUNT, derive_key
-from sequencer.protocol.chain.genesis import Genesis, RollupKind
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
@@ -131,9 +131,9 @@ async def settle_devnet(network: NetworkSpec, access: L1Access, freeze_delay_sec
 
 def _list_recipients(network: NetworkSpec) -> Iterator[tuple[RollupId, bytes]]:
     for rollup in network.genesis.rollups:
-        if rollup.is_embedded_evm:
+        if rollup.has_bridge and rollup.has_builtin_evm:
             yield from ((rollup.id, get_address(derive_key(index))) for index in range(ACCOUNT_COUNT))
-        elif rollup.kind is RollupKind.EMBEDDED and has_balances(rollup):
+        elif rollup.has_bridge and has_balances(rollup):
             yield from ((rollup.id, account.address) for account in network.accounts if account.name in USER_ACCOUNTS)
 
 

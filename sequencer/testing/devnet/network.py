@@ -25,6 +25,7 @@ from sequencer.protocol.chain.genesis import (
     Genesis,
     Rollup,
     RollupKind,
+    Security,
 )
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
@@ -59,8 +60,14 @@ CLIENT_BLOCKING_HEIGHTS = 64
 """An execution client runs queued bundles one by one, so the default limit would time out a short burst (A25)."""
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
-DEVNET_ROLLUP_DEPOSIT = 1_000_000
-"""A devnet's user accounts can afford to register any number of rollups."""
+DEVNET_PARAMETERS: dict[str, Any] = {
+    "rollup_deposit": 1_000_000,
+    "executor_bond": 100_000_000,
+    "upload_deposit": 5_000_000,
+    "challenge_ms": 20_000,
+    "challenge_heights": 30,
+}
+"""A devnet's user accounts can afford every deposit and bond, and exports leave a secured rollup soon."""
 DEVNET_GAS_PER_SECOND = 100_000_000
 """The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 TOTAL_GAS_PER_SECOND = 10_000_000
@@ -151,8 +158,9 @@ def make_genesis(
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
-    chains = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.chain_id}
-    gateways = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in chains]
+    # Executors pay for the wrappers of their gateways, and for their challenges.
+    paying = {each.name for each in parse_rollups(config.rollups) if each.gas_per_second}
+    payers = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in paying]
     seat_owners = [each.stake_account for each in members if isinstance(each, ExecutorMember) and each.stake_account]
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)
@@ -167,7 +175,7 @@ def make_genesis(
         budgets = 1 + sum(rollup.vm == EVM_VM and not rollup.executors for rollup in parse_rollups(config.rollups))
         parameters = replace(parameters, evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets)
     if config.has_public_keys:
-        parameters = replace(parameters, rollup_deposit=DEVNET_ROLLUP_DEPOSIT)
+        parameters = replace(parameters, **DEVNET_PARAMETERS)
     if config.l1 and config.has_public_keys:
         parameters = replace(parameters, epoch_ms=L1_EPOCH_MS)
     parameters = override_parameters(parameters, config.parameters)
@@ -179,7 +187,7 @@ def make_genesis(
         validators=tuple(each.to_genesis() for each in validators),
         rollups=_make_rollups(config, root, parameters, accounts, funded, members),
         fee_balances=make_fee_balances(
-            accounts, [*funded, *gateways, *controllers], [*(each.account for each in validators), *seat_owners]
+            accounts, [*funded, *payers, *controllers], [*(each.account for each in validators), *seat_owners]
         ),
         allowed_validators=None if config.has_public_keys else (),
         parameters=parameters,
@@ -237,14 +245,15 @@ def _make_rollups(
                 f"--executors: rollup {config.name!r} needs {config.executors} executors, got {len(executors)}"
             )
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
-        has_ether = network.has_public_keys and not (network.l1 and config.vm == EVM_VM and not config.executors)
+        has_bridge = network.l1 and (not config.executors or config.security is not Security.ATTESTED)
+        has_ether = network.has_public_keys and not (has_bridge and config.vm == EVM_VM)
         entries = dict(make_rollup_state(config.vm, accounts, funded, has_ether))
         if network.is_development and config.chain_id:
             entries |= make_development_contracts()
         entries = override_state(entries, files[config.name], is_ethereum=bool(config.chain_id))
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         plugin = None if config.vm in BUILTIN_VMS else load_vm(config.vm).describe()
-        fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second
+        fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security
         rollups.append(Rollup(number, config.name, config.vm, kind, state, executors, *fields))
     return tuple(rollups)
 

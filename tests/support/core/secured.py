@@ -19,7 +19,7 @@ from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.records import Finality, Progress, read_finality, read_progress, read_segment
+from sequencer.protocol.security.records import Progress, StepStatus, read_progress, read_segment, read_step_status
 from sequencer.protocol.security.uploads import Challenge, UploadContent, make_upload_legs
 from sequencer.vm.steps import StepVM
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
@@ -132,8 +132,8 @@ class SecuredLog(LogHarness):
     def get_gold(self, signer: Signer, rollup: RollupId = ALPHA) -> int:
         return int(self.executor.get_state_value(rollup, make_balance_key("gold", signer.public_key)) or 0)
 
-    def get_finality(self, bundle: SignedBundle, height: int) -> Finality | None:
-        return read_finality(self.validator.get_system_value, GAMMA, bundle.id, height)
+    def get_step_status(self, bundle: SignedBundle, height: int) -> StepStatus | None:
+        return read_step_status(self.validator.get_system_value, GAMMA, bundle.id, height)
 
     def list_slashed(self) -> list[int]:
         read = self.validator.get_system_value

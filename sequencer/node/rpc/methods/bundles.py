@@ -17,6 +17,7 @@ from sequencer.api.transactions import get_rollup_name
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
+from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import VerdictAttestation
@@ -35,7 +36,8 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> results.Bun
     call.charge(TRACE_UNITS)
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
-    return replace(make_bundle_receipt(trace, proof, call.backend.genesis), finality=await get_finality(call, proof))
+    receipt = make_bundle_receipt(trace, proof, call.backend.genesis)
+    return replace(receipt, finality=await get_finality(call, proof), steps=describe_steps(call.backend, proof))
 
 
 def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> results.BundleReceiptResponse:

@@ -55,11 +55,16 @@ async def get_slashings(call: CallContext, params: SlashingsParams) -> list[resu
     """Return a page of slashings, oldest first."""
     state = call.backend.get_executed_state().get_state(SYSTEM_NAMESPACE)
     start, limit = params.start or 0, params.limit or MAX_SLASHINGS_PER_QUERY
+    seats = {
+        account: executor.name
+        for rollup in call.backend.genesis.rollups
+        for account, executor in zip(rollup.seat_accounts, rollup.executors, strict=True)
+    }
     return [
         results.SlashingInfo(
             index=index,
             account=each.account,
-            name=_read_name(state.get, each.account),
+            name=_read_name(state.get, each.account) or seats.get(each.account),
             rule=each.rule,
             epoch=each.epoch,
             height=each.height,

@@ -22,6 +22,7 @@ from sequencer.api.transactions import get_rollup_name, read_draft, read_item
 from sequencer.node.rpc.backend import TransactionRecord, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.bridge import get_finality
+from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import SubmissionResult
@@ -173,6 +174,7 @@ async def get_receipt(call: CallContext, params: IdParams) -> results.ReceiptRes
         legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
         proof=proof,
         finality=await get_finality(call, proof),
+        steps=describe_steps(call.backend, proof),
     )
 
 

@@ -1,8 +1,9 @@
-"""Parse the `--rollups` option, a list of `NAME[:VM][:OPTION=N]...` entries.
+"""Parse the `--rollups` option, a list of `NAME[:VM][:OPTION=VALUE]...` entries.
 
 By default a rollup is embedded, and every validator executes it. With `executors=N` it is external, and N dedicated
 nodes execute it and attest to the results. The VM `data` orders opaque entries without executing them. The VMs
-`evm` and `client` execute Ethereum transactions.
+`evm` and `client` execute Ethereum transactions. With `security=optimistic` or `security=validity`, value leaves an
+external rollup only after a challenge window or a proof.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ from sequencer.protocol.chain.genesis import (
     MAX_GAS_PER_SECOND,
     MIN_GAS_PER_SECOND,
     NAME_PATTERN,
+    PAYMENT_VM,
+    Security,
 )
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_STATE_BYTES
@@ -41,7 +44,10 @@ MAX_DEFAULT_STATE_QUOTA = 128 << 20
 ETHEREUM_VMS = (EVM_VM, CLIENT_VM)
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
-SYNTAX = "NAME[:VM][:executors=N][:chain_id=N][:state_quota=BYTES][:call_group=N][:gas_per_second=N]"
+SYNTAX = (
+    "NAME[:VM][:executors=N][:security=optimistic|validity][:chain_id=N][:state_quota=BYTES][:call_group=N]"
+    "[:gas_per_second=N]"
+)
 _OPTION_RANGES = {
     "executors": (1, MAX_EXECUTORS),
     "chain_id": (1, MAX_CHAIN_ID),
@@ -66,7 +72,8 @@ class RollupConfig:
     call_group: int = 0
     """The call group of an embedded EVM rollup, or 0 for none."""
     gas_per_second: int = 0
-    """The gas that wrappers may declare per second on an external Ethereum rollup."""
+    """The gas that an external Ethereum rollup or a secured one admits per second."""
+    security: Security = Security.ATTESTED
 
 
 def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[RollupConfig, ...]:
@@ -108,20 +115,25 @@ def _parse_rollup(part: str) -> RollupConfig:
     name, *options = part.split(":")
     if not NAME_PATTERN.match(name):
         raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
-    has_vm = options and not options[0].startswith(tuple(_OPTION_RANGES))
+    has_vm = options and not options[0].startswith((*_OPTION_RANGES, "security"))
     vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
-    numbers = dict(_parse_option(part, option) for option in options)
-    if len(numbers) < len(options):
+    settings = [option for option in options if option.startswith("security=")]
+    numbers = dict(_parse_option(part, option) for option in options if option not in settings)
+    if len(numbers) + bool(settings) < len(options):
         raise LocalError(f"--rollups {part}: an option is repeated")
     if vm == EVM_VM and "executors" not in numbers:
         numbers.setdefault("call_group", DEFAULT_CALL_GROUP)
     elif "call_group" in numbers:
         raise LocalError(f"--rollups {part}: only embedded EVM rollups can call each other; remove call_group")
-    if vm in ETHEREUM_VMS and "executors" in numbers:
+    security = _parse_security(part, settings[0], vm, "executors" in numbers) if settings else Security.ATTESTED
+    if security is not Security.ATTESTED:
+        numbers.setdefault("gas_per_second", MIN_GAS_PER_SECOND)  # Liars must not be able to outrun a watcher (W4).
+    elif vm in ETHEREUM_VMS and "executors" in numbers:
         numbers.setdefault("gas_per_second", DEFAULT_GAS_PER_SECOND)
     elif "gas_per_second" in numbers:
-        raise LocalError(f"--rollups {part}: only external Ethereum rollups have a gas rate; remove gas_per_second")
-    config = RollupConfig(name, vm, **numbers)
+        problem = "only external Ethereum rollups and secured ones have a gas rate"
+        raise LocalError(f"--rollups {part}: {problem}; remove gas_per_second")
+    config = RollupConfig(name, vm, security=security, **numbers)
     if config.executors and vm == DATA_VM:
         raise LocalError(f"--rollups {part}: a data rollup has nothing to execute; remove executors={config.executors}")
     if vm == CLIENT_VM and not config.executors:
@@ -131,6 +143,20 @@ def _parse_rollup(part: str) -> RollupConfig:
     if config.state_quota and (config.executors or vm == DATA_VM):
         raise LocalError(f"--rollups {part}: validators hold no state of this rollup; remove state_quota")
     return config
+
+
+def _parse_security(part: str, option: str, vm: str, has_executors: bool) -> Security:
+    try:
+        security = Security(option.removeprefix("security="))
+    except ValueError:
+        raise LocalError(f"--rollups {part}: expected security={'|'.join(each.value for each in Security)}") from None
+    if not has_executors:
+        raise LocalError(f"--rollups {part}: validators run an embedded rollup themselves; add :executors=N")
+    if security is not Security.ATTESTED and vm == CLIENT_VM:
+        raise LocalError(f"--rollups {part}: validators cannot replay an execution client; use the VM {EVM_VM}")
+    if security is Security.VALIDITY and vm != PAYMENT_VM:
+        raise LocalError(f"--rollups {part}: proofs cover only the VM {PAYMENT_VM}; use security=optimistic")
+    return security
 
 
 def _parse_option(part: str, option: str) -> tuple[str, int]:

@@ -9,6 +9,7 @@ import pytest
 
 from sequencer.execution.security import uploads
 from sequencer.execution.security.step_log import StepLog
+from sequencer.execution.staking.ledger import read_stake
 from sequencer.protocol.codec import encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.attestation import (
@@ -260,6 +261,17 @@ def test_W13_watcher_challenges_the_first_lie_and_then_asserts_alone() -> None:
     run_watcher(log, Watcher(GAMMA, SEATS[2]), 2)
     assert (log.list_slashed(), log.progress.asserted, log.progress.asserted_root) == ([0, 1], 1, true.get_root(3))
     assert log.executor.get_step_log(GAMMA).segments == {}
+
+
+def test_W10_key_of_a_seat_asserts_with_the_bond_of_the_seats_account() -> None:
+    genesis = make_secured_genesis()
+    alpha, gamma = genesis.rollups
+    executors = (*gamma.executors[:2], replace(gamma.executors[2], account=THIEF.public_key))
+    log, true = start(SecuredLog(replace(genesis, rollups=(alpha, replace(gamma, executors=executors)))))
+    log.run(step_ms=WINDOW_MS)
+    assert log.upload(AccountAssertion(falsify(true, "root")), SEATS[2]) == ""
+    assert log.upload(log.make_challenge()) == ""
+    assert read_stake(log.validator.get_system_value, THIEF.public_key).is_slashed
 
 
 def test_W13_watcher_without_a_seat_names_its_missing_deposit_and_challenges_once_it_is_paid() -> None:

@@ -25,7 +25,7 @@ from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Applied, Void
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
-from sequencer.protocol.security.records import Finality
+from sequencer.protocol.security.records import StepStatus
 from sequencer.protocol.security.uploads import AccountAssertion
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
@@ -61,12 +61,12 @@ def test_W7_export_leaves_once_and_only_after_its_window(restarts: bool) -> None
     restart()
     assert log.attest(log.make_assertion()) == ""
     restart()
-    assert (log.deliver(), log.get_finality(bundle, height)) == ([], Finality.PROVISIONAL)
+    assert (log.deliver(), log.get_step_status(bundle, height)) == ([], StepStatus.PROVISIONAL)
     log.pass_window()
     restart()
     (delivery,) = log.deliver()
     assert (log.get_gold(USER), log.get_gold(USER, GAMMA)) == (FUNDS + 7, FUNDS - 7)
-    assert (log.get_finality(bundle, height), log.list_slashed()) == (Finality.FINAL, [])
+    assert (log.get_step_status(bundle, height), log.list_slashed()) == (StepStatus.FINAL, [])
     assert log.run(delivery)[0].reason == "DELIVERED"
     assert log.progress.final_root == log.executor.get_state(GAMMA).root
     kinds = {key.split("/")[0] for key, _ in log.validator.get_state(SYSTEM_NAMESPACE).get_entries()}
@@ -108,7 +108,7 @@ def test_W7_false_yes_is_void_and_slashes_its_signers_only_once_it_is_final() ->
     assert (log.attest(assertion, (1, 2)), log.list_slashed()) == ("", [])
     log.pass_window()
     log.deliver()
-    assert (log.list_slashed(), log.get_finality(theft, height)) == ([0, 1], Finality.VOID)
+    assert (log.list_slashed(), log.get_step_status(theft, height)) == ([0, 1], StepStatus.VOID)
     assert (log.get_gold(THIEF), log.get_gold(USER)) == (0, FUNDS + 7)
 
 
@@ -118,7 +118,7 @@ def test_W7_forgotten_void_step_is_never_reported_as_final(monkeypatch: pytest.M
     log.run(*(bundles := [log.bundle(send(THIEF, 1)) for _ in range(3)]))
     log.attest(log.make_assertion())
     log.pass_window()
-    assert [log.get_finality(each, 1) for each in bundles] == [None, Finality.VOID, Finality.VOID]
+    assert [log.get_step_status(each, 1) for each in bundles] == [None, StepStatus.VOID, StepStatus.VOID]
     assert log.list_slashed() == []
 
 

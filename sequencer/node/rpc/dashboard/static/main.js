@@ -8,6 +8,7 @@ import { updateEpochs } from "./epochs.js";
 import { renderOverview } from "./overview.js";
 import { repeat } from "./rpc.js";
 import { showSearchResult } from "./search.js";
+import { updateSecurity } from "./security.js";
 import { updateSolvency } from "./solvency.js";
 import { refreshStaking } from "./staking.js";
 
@@ -44,4 +45,5 @@ repeat(() => updateBridge().catch(() => {}), METRICS_POLL_MS);
 repeat(() => updateEpochs(chain).catch(() => {}), BLOCKS_POLL_MS);
 // A proxy may hide the metrics. The latency then stays blank, and the banner reports a node that is down.
 repeat(() => chain.updateLatency().catch(() => {}), METRICS_POLL_MS);
+repeat(() => updateSecurity().catch(() => {}), METRICS_POLL_MS);
 repeat(() => updateSolvency().catch(() => {}), METRICS_POLL_MS);

@@ -101,6 +101,7 @@ async function describeTransaction(chains, receipt, report) {
   const fields = listFields({
     Id: code(receipt.id),
     Status: [statusLabel(receipt.status), receipt.is_final && " and final"],
+    Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
     Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason)),
     "Ordered at": receipt.ordered_at && ["height ", heightLink(receipt.ordered_at.height)],
     "Decided at": receipt.decided_at && ["height ", heightLink(receipt.decided_at.height)],

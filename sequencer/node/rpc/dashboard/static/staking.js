@@ -42,13 +42,13 @@ function listStakes(stakes) {
 function listSlashings(slashings, stakes) {
   const names = new Map(stakes.map(({ account, name }) => [account, name]));
   return table(
-    ["Validator", "Offence", "Height", "Amount", "Accuser"],
-    slashings.map(({ name, rule, epoch, height, amount, accuser }) => [
-      name,
+    ["Offender", "Offence", "Height", "Amount", "Accuser"],
+    slashings.map(({ account, name, rule, epoch, height, amount, accuser }) => [
+      name ?? accountLabel(account),
       `${rule} in epoch ${epoch}`,
       heightLink(height),
       formatAmount(amount),
-      names.get(accuser) ?? accountLabel(accuser),
+      accuser ? (names.get(accuser) ?? accountLabel(accuser)) : "-",
     ]),
   );
 }

@@ -1,0 +1,48 @@
+"""The result of `seq_getSecurity`, which describes how far the steps of secured rollups have come (W6, W7, W11)."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from sequencer.api.encoding import Hex32
+from sequencer.protocol.chain.genesis import Security
+
+MAX_LISTED_WINDOWS = 16
+
+
+class WindowInfo(Struct, frozen=True):
+    """An assertion that can still be challenged. It becomes final once both of its ends have passed."""
+
+    segment: int
+    steps: int
+    asserted_height: int
+    end_height: int
+    end_time_ms: int
+    accounts: tuple[Hex32, ...]
+    """Those that lose their stake if it is false."""
+
+
+class SecurityInfo(Struct, frozen=True):
+    """A secured rollup after the node's latest executed block."""
+
+    name: str
+    security: Security
+    provisional_height: int
+    """The height of the latest step that is not final, or `final_height` if there is none."""
+    final_height: int
+    """All steps that committed up to this height are final."""
+    final_root: Hex32
+    provisional_steps: int
+    final_steps: int
+    void_steps: int
+    """The final steps that had no effect."""
+    unasserted_segments: int
+    """The closed segments that have neither an assertion nor a proof."""
+    open_windows: int
+    windows: tuple[WindowInfo, ...]
+    """The oldest 16 of them."""
+    queued_challenges: int
+    """Nothing becomes final until these have been replayed."""
+    proven_frauds: int
+    unbonded_seats: tuple[str, ...]
+    """The executors whose signatures do not count, because they have been slashed or have unbonded."""

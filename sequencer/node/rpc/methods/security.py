@@ -1,0 +1,83 @@
+"""The handler of `seq_getSecurity`, and the part of a receipt that tells whether its steps are final."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from sequencer.api import methods
+from sequencer.api.methods import NoParams
+from sequencer.api.security import MAX_LISTED_WINDOWS, SecurityInfo, WindowInfo
+from sequencer.execution.engine.executed_state import ExecutedState
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.items.item import ItemKind
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.results.proofs import Receipt
+from sequencer.protocol.security import records
+from sequencer.protocol.security.records import StepStatus, SystemReader
+
+
+@handles(methods.GET_SECURITY)
+async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
+    """Return the progress of each secured rollup."""
+    genesis, state = call.backend.genesis, call.backend.get_executed_state()
+    return [_describe(each, state, genesis.parameters) for each in genesis.rollups if each.is_secured]
+
+
+def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> SecurityInfo:
+    read = state.get_system_value
+    progress, final_height = (
+        records.read_progress(read, rollup.id),
+        records.read_final_height(read, rollup.id, state.height),
+    )
+    oldest = records.read_segment(read, rollup.id, progress.final)
+    newest = records.read_segment(read, rollup.id, progress.closed) or records.read_segment(
+        read, rollup.id, progress.closed - 1
+    )
+    return SecurityInfo(
+        name=rollup.name,
+        security=rollup.security,
+        provisional_height=newest.last_height if newest else final_height,
+        final_height=final_height,
+        final_root=progress.final_root,
+        provisional_steps=newest.steps.stop - oldest.first_step if oldest and newest else 0,
+        final_steps=oldest.first_step if oldest else progress.closed_steps,
+        void_steps=progress.voids,
+        unasserted_segments=progress.closed - progress.asserted,
+        open_windows=progress.asserted - progress.final,
+        windows=tuple(_list_windows(read, rollup, range(progress.final, progress.asserted), parameters)),
+        queued_challenges=progress.queued_challenges,
+        proven_frauds=progress.frauds,
+        unbonded_seats=tuple(
+            each.name for seat, each in enumerate(rollup.executors) if state.lacks_bond(rollup.id, seat)
+        ),
+    )
+
+
+def _list_windows(read: SystemReader, rollup: Rollup, numbers: range, parameters: Parameters) -> Iterator[WindowInfo]:
+    for number in numbers[:MAX_LISTED_WINDOWS]:
+        segment, record = records.read_segment(read, rollup.id, number), records.read_assertion(read, rollup.id, number)
+        if segment is not None and record is not None:
+            ends = record.height + parameters.challenge_heights, record.time_ms + parameters.challenge_ms
+            yield WindowInfo(number, len(segment.steps), record.height, *ends, record.accounts)
+
+
+def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:
+    """Return the status of a committed item on each secured rollup where it is a step, given its encoded receipt."""
+    genesis = backend.genesis
+    if proof is None or not genesis.item_rules.securities:
+        return {}
+    receipt, read = Receipt.from_bytes(proof), backend.get_executed_state().get_system_value
+    if receipt.outcome.status is not Status.COMMIT:
+        return {}
+    height = receipt.chain.commitments[receipt.decided_after].height
+    rollups = [
+        leg.inclusion.namespace for leg in (receipt.legs[:1] if receipt.kind == ItemKind.DELIVER else receipt.legs)
+    ]
+    return {
+        each.name: records.read_step_status(read, each.id, receipt.outcome.bundle_id, height)
+        for each in genesis.rollups
+        if each.is_secured and each.id in rollups
+    }
