@@ -20,6 +20,7 @@ from sequencer.protocol.ethereum.mailbox import MAX_MESSAGE_BYTES, MAX_MESSAGES
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_INITCODE_BYTES
 from sequencer.protocol.items.evm_bundle import MAX_CONDITIONS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
+from sequencer.protocol.security.records import StepStatus
 
 WORD_MAX = 2**256 - 1
 MAX_TOPICS = 4
@@ -416,6 +417,8 @@ class BundleReport(TypedDict):
     """The id of the wrapper that carries the transactions, if they need one (A36)."""
     wrapper: NotRequired[Hex]
     """That wrapper's encoded `Bundle` once it is decided, from which a client can recompute its id."""
+    steps: NotRequired[dict[str, StepStatus | None]]
+    """In a network with secured rollups, the status of a committed wrapper on each of them (W7)."""
 
 
 class LogFields(TypedDict):

@@ -1,21 +1,25 @@
 """Assert an optimistic rollup's segments, and challenge the false assertions of others (W10, W13).
 
 Any node that executes the rollup watches it, whether or not its key has a seat. It pays for uploads from the fee
-account of its executor key, which therefore needs `upload_deposit` and the fees.
+account of its executor key. That is not the account of its gateway, which users could drain.
 """
 
 from __future__ import annotations
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security.assertions import check_assertion, may_assert
+from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.fees import compute_fee
+from sequencer.protocol.items.fees import CHANNEL_BYTES
 from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
+from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
 from sequencer.protocol.primitives import Height, RollupId
-from sequencer.protocol.security.records import read_upload
+from sequencer.protocol.security.records import Progress, read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_upload_legs
 from sequencer.vm.steps import StepVM
 
@@ -28,50 +32,76 @@ CHANNEL = 0
 """A full system state still lets an account open this channel (A28)."""
 
 
+def compute_max_upload_fee(parameters: Parameters) -> int:
+    """Return an upper bound on the fees of all parts of one upload, without its deposit."""
+    part_fee = parameters.fee_base + parameters.fee_per_operation + parameters.fee_per_byte * MAX_ITEM_BYTES
+    return -(-MAX_UPLOAD_BYTES // MAX_PART_BYTES) * part_fee + parameters.fee_per_state_byte * CHANNEL_BYTES
+
+
 class Watcher:
     """Follows the assertions of one optimistic rollup after each block."""
 
     def __init__(self, rollup: RollupId, signer: Signer) -> None:
-        self._rollup, self._signer = rollup, signer
+        self._rollup, self._signer, self._account = rollup, signer, signer.public_key
         self._due_since: tuple[int, Height] = (-1, 0)
         """The segment that awaits an assertion, and the first height at which it did."""
         self._parts: list[SignedBundle] = []
         """Those of the current upload that the log has not admitted."""
         self._next_publication: Height = 0
-        self._unfunded_balance: int | None = None
-        self.problem: str | None = None
-        """Why this node cannot protect the rollup at present."""
+        self._false_segment: int | None = None
+        """That of the false assertion which stood after the previous block."""
+        self._divergence: str | None = None
+        self._shortfall: str | None = None
+
+    @property
+    def problem(self) -> str | None:
+        """Why this node cannot protect the rollup, or has failed to."""
+        return self._divergence or self._shortfall
 
     def on_executed(self, engine: ExecutionEngine) -> Assertion | None:
         """Start an upload if one is due, and return the assertion that the seats are to sign at this height, if any."""
-        account, height, log = self._signer.public_key, engine.height, engine.get_step_log(self._rollup)
-        context = engine.make_security_context(self._rollup)
-        progress, assertion = context.progress, None
-        if log.fraud is None:
-            self.problem = None
-        if progress.asserted < progress.closed and log.fraud is None:
-            count = len(context.get_segment(progress.asserted).steps)
-            assertion = log.make_assertion(self._rollup, height, progress.asserted, count)
-        if assertion is not None and assertion.start_root != progress.asserted_root:
-            self.problem = f"segment {assertion.segment} starts from a root that differs from this node's state"
-        if assertion is not None and check_assertion(context, assertion):
-            assertion = None
-        sequence, upload = engine.get_sequence(account, CHANNEL), read_upload(engine.get_system_value, account)
-        self._parts = [
-            each for each in self._parts if each.bundle.sequence >= sequence and each.bundle.valid_until > height
-        ]
-        is_idle = not self._parts and (upload is None or not upload.is_complete)
-        if is_idle and engine.get_fee_balance(account) != self._unfunded_balance:
+        log, context = engine.get_step_log(self._rollup), engine.make_security_context(self._rollup)
+        self._follow_fraud(log, context.progress)
+        assertion = self._find_assertion(log, context, engine.height)
+        if self._can_upload(engine):
             if log.fraud is not None:
                 vm = engine.create_vms()[self._rollup]
                 assert isinstance(vm, StepVM)
                 self._upload(engine, log.make_challenge(vm, engine.get_state(self._rollup)))
-            elif assertion is not None and may_assert(context, account):
+            elif assertion is not None and may_assert(context, self._account):
                 self._upload(engine, AccountAssertion(assertion))
-        if self._unfunded_balance is not None and (log.fraud or assertion):
-            remedy = f"fund 0x{account.hex()} with upload_deposit and fees, using `sequencer account pay`"
-            self.problem = f"this node cannot pay for a challenge or an assertion; {remedy}"
         return assertion if assertion is not None and self._is_due(assertion) else None
+
+    def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
+        if self._false_segment is not None and progress.final > self._false_segment:
+            self._divergence = f"a false assertion on segment {self._false_segment} has become final"
+        self._false_segment = None if log.fraud is None else log.fraud.segment
+
+    def _find_assertion(self, log: StepLog, context: RollupContext, height: Height) -> Assertion | None:
+        """Return the true assertion that the next block would admit, if there is one."""
+        progress = context.progress
+        if log.fraud is not None or progress.asserted == progress.closed:
+            return None
+        count = len(context.get_segment(progress.asserted).steps)
+        assertion = log.make_assertion(self._rollup, height, progress.asserted, count)
+        if assertion is not None and assertion.start_root != progress.asserted_root:
+            self._divergence = f"segment {assertion.segment} starts from a root that differs from this node's state"
+        return None if assertion is None or check_assertion(context, assertion) else assertion
+
+    def _can_upload(self, engine: ExecutionEngine) -> bool:
+        """Return whether the previous upload has ended and the account can pay for any other."""
+        sequence, parameters = engine.get_sequence(self._account, CHANNEL), engine.genesis.parameters
+        unused = (each for each in self._parts if each.bundle.sequence >= sequence)
+        self._parts = [each for each in unused if each.bundle.valid_until > engine.height]
+        upload = read_upload(engine.get_system_value, self._account)
+        if self._parts or (upload is not None and upload.is_complete):
+            return False
+        needed = compute_max_upload_fee(parameters) + (0 if upload else parameters.upload_deposit)
+        self._shortfall = None
+        if engine.get_fee_balance(self._account) < needed:
+            remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
+            self._shortfall = f"this node could not pay for a challenge; {remedy}"
+        return self._shortfall is None
 
     def _is_due(self, assertion: Assertion) -> bool:
         if self._due_since[0] != assertion.segment:
@@ -80,18 +110,11 @@ class Watcher:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
     def _upload(self, engine: ExecutionEngine, content: UploadContent) -> None:
-        account, genesis, last = self._signer.public_key, engine.genesis, engine.height + VALID_HEIGHTS
-        bundles = [
-            Bundle(genesis.chain_id, account, CHANNEL, sequence, 0, last, 0, (), (leg,))
-            for sequence, leg in enumerate(make_upload_legs(content, account), engine.get_sequence(account, CHANNEL))
-        ]
-        deposit = 0 if read_upload(engine.get_system_value, account) else genesis.parameters.upload_deposit
-        balance = engine.get_fee_balance(account)
-        if balance < deposit + sum(compute_fee(bundle, genesis.parameters) for bundle in bundles):
-            self._unfunded_balance = balance  # A challenge is too costly to build again after every block.
-            return
+        account, chain_id, last = self._account, engine.genesis.chain_id, engine.height + VALID_HEIGHTS
+        legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, CHANNEL))
+        bundles = [Bundle(chain_id, account, CHANNEL, sequence, 0, last, 0, (), (leg,)) for sequence, leg in legs]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
-        self._next_publication, self._unfunded_balance = 0, None
+        self._next_publication = 0
 
     def poll(self, height: Height) -> list[PublishItems]:
         """Return the parts to gossip, each in a message of its own."""

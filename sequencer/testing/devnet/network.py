@@ -158,10 +158,12 @@ def make_genesis(
     """Assemble a genesis from public keys. `root` seeds its EVM chain ids. Raise `LocalError` if it is invalid."""
     validators = [each for each in members if isinstance(each, ValidatorMember)]
     clients = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.vm == CLIENT_VM}
-    # Executors pay for the wrappers of their gateways, and for their challenges.
-    paying = {each.name for each in parse_rollups(config.rollups) if each.gas_per_second}
-    payers = [each.account for each in members if isinstance(each, ExecutorMember) and each.rollup in paying]
-    seat_owners = [each.stake_account for each in members if isinstance(each, ExecutorMember) and each.stake_account]
+    chains = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.chain_id}
+    watched = {rollup.name for rollup in parse_rollups(config.rollups) if rollup.security is Security.OPTIMISTIC}
+    executors = [each for each in members if isinstance(each, ExecutorMember)]
+    payers = [each.account for each in executors if each.rollup in chains]
+    payers += [each.public_key for each in executors if each.rollup in watched]
+    seat_owners = [each.stake_account for each in executors if each.stake_account]
     controllers = [CONTROLLER.public_key] if config.is_development else []
     parameters = _scale_timing(config.validators)
     if clients:

@@ -31,6 +31,7 @@ from sequencer.node.rpc.eth.simulation import bundles
 from sequencer.node.rpc.eth.sources import geth, relay
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
+from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -224,6 +225,8 @@ class EthereumService:
             report = reports.describe_wrapper(digest, trace)
             if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
                 report["status"] = status
+            if trace.status is BundleStatus.COMMITTED and self._node.genesis.item_rules.securities:
+                report["steps"] = describe_steps(self._node, await self._node.get_receipt(trace.bundle_id))
             return report
         if status is None:
             return None

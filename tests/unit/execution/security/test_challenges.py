@@ -280,6 +280,17 @@ def test_W13_watcher_without_a_seat_names_its_missing_deposit_and_challenges_onc
     signer = TOKEN_SCHEME.make_signer("full node")
     run_watcher(log, watcher := Watcher(GAMMA, signer), 2)
     assert f"fund 0x{signer.public_key.hex()}" in (watcher.problem or "")
-    log.run(log.bundle(leg(USER, "pay", signer.public_key, 2 * DEPOSIT, rollup=SYSTEM_NAMESPACE)))
+    log.run(log.bundle(leg(USER, "pay", signer.public_key, 3 * DEPOSIT, rollup=SYSTEM_NAMESPACE)))
     run_watcher(log, watcher, 2)
     assert (log.list_slashed(), log.progress.asserted, watcher.problem) == ([0, 1], 0, None)
+
+
+def test_W13_watcher_reports_a_lie_that_has_become_final() -> None:
+    log, true = start()
+    log.attest(falsify(true, "hidden void"))
+    watcher = Watcher(GAMMA, SEATS[2])
+    watcher.on_executed(log.executor)
+    assert watcher.problem is None
+    log.pass_window()
+    watcher.on_executed(log.executor)
+    assert watcher.problem == "a false assertion on segment 0 has become final"
