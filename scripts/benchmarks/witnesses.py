@@ -15,9 +15,11 @@ import gc
 from time import process_time
 from typing import NamedTuple
 
-from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
+from scripts.benchmarks.hostile_programs import GAS, PROGRAMS, TARGET, op, repeat
 from scripts.benchmarks.secured_rollup import SECURED, SIGNER, SecuredEvm, SecuredRollup
 from sequencer.node.process import GC_THRESHOLDS
+from sequencer.protocol.ethereum.authorization import Authorization
+from sequencer.protocol.ethereum.transaction import SET_CODE
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.steps import Step, Void
@@ -50,15 +52,20 @@ def main() -> None:
     accounts = parser.parse_args().accounts
     gc.set_threshold(*GC_THRESHOLDS)
     print(f"{'step':30} {'witness KiB':>11} {'replay ms':>9} {'slices':>6} {'longest ms':>10}")
-    for each in (*measure_typical(accounts), *measure_worst()):
+    for each in (*measure_among(accounts), *measure_worst()):
         print(each.format())
 
 
-def measure_typical(accounts: int) -> list[Measurement]:
+def measure_among(accounts: int) -> list[Measurement]:
+    """Return typical steps in a state with this many accounts, and steps that load as much of it as they can."""
     owners = SIGNER, *(number.to_bytes(32) for number in range(accounts))
     ledger = SecuredRollup("transfer", {make_balance_key("USD", owner): 100 for owner in owners})
     payment = Leg(SECURED, SIGNER, (), (Operation("transfer", ("USD", bytes(32), 1)),), None)
-    evm = SecuredEvm(accounts=accounts)
+    reader, writer = b"\xcc" * 20, b"\xdd" * 20
+    evm = SecuredEvm(
+        {reader: PROGRAMS["colliding_slots"].code, writer: repeat(op("SSTORE", GAS, 1), reserve=3_000_000)}, accounts
+    )
+    authorizations = tuple(Authorization(0, RECIPIENT, 0).sign(number.to_bytes(32)) for number in range(1, 301))
     exchange = evm.deploy_exchange()
     transfer = encode_call("transfer(address,uint256)", RECIPIENT, 1)
     return [
@@ -66,6 +73,9 @@ def measure_typical(accounts: int) -> list[Measurement]:
         measure("ether transfer", evm, evm.make_call(RECIPIENT, value=1)),
         measure("ERC-20 transfer", evm, evm.make_call(exchange.tokens[0], transfer)),
         measure("Uniswap v2 swap", evm, evm.make_call(exchange.router, exchange.encode_swap())),
+        measure("reads up to the limit", evm, evm.make_call(reader)),
+        measure("220 new slots", evm, evm.make_call(writer)),
+        measure("300 authorizations", evm, evm.make_call(RECIPIENT, type=SET_CODE, authorizations=authorizations)),
     ]
 
 
