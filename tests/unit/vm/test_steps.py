@@ -36,7 +36,7 @@ from tests.support.core.steps import CheckedRollup
 BOB, PAYEE = b"\xbb" * 32, b"\xcc" * 20
 UNIT = MIN_WITHDRAWAL_GWEI
 BALANCE = make_balance_key("eth", SIGNER)
-STATE: dict[str, StateValue] = {BALANCE: 100} | {f"kv/{number}": number for number in range(1, 2_000)}
+STATE: dict[str, StateValue] = {BALANCE: 100, **{f"kv/{number}": number for number in range(1, 2_000)}}
 TRANSFER = Operation("transfer", ("eth", BOB, 5))
 SEND = Operation("send", (OTHER, "eth", BOB, 5))
 WITHDRAW = Operation("withdraw", (PAYEE, 5))
