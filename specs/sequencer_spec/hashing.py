@@ -26,6 +26,8 @@ class Tag(bytes, enum.Enum):
     EVIDENCE = b"ssq-evid"
     ATTESTATION = b"ssq-stmt"
     ASSUMPTION = b"ssq-asmp"
+    STEP = b"ssq-step"
+    STEP_CHAIN = b"ssq-schn"
     MESSAGE = b"ssq-mesg"
     INBOX_ENTRY = b"ssq-inbx"
     PENDING = b"ssq-pend"

@@ -47,7 +47,7 @@ def check_item(item: bytes, genesis: Genesis, marker: Digest | None = None) -> C
     try:
         check(len(item) <= MAX_ITEM_BYTES, Reason.OVERSIZE)
         check(len(item) >= 2 and item[0] == 0x93 and item[1] < 0x80, Reason.MALFORMED)
-        check(item[1] in (1, 2, 3, 4, 5, 7, 8, 9), Reason.UNKNOWN_KIND)
+        check(item[1] in (1, 2, 3, 4, 5, 7, 8, 9, 10), Reason.UNKNOWN_KIND)
         return _check_array(decode_value(item), genesis, marker)
     except DecodeError:
         return Rejection(Reason.MALFORMED)
@@ -64,7 +64,7 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
             if signed.bundle.is_system:
                 _check_system_argument(signed.bundle, genesis)
             return signed
-        case 2 | 3 | 4:
+        case 2 | 3 | 4 | 10:
             layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap], ExecutorSignatures]
             kind, (fields, bitmap), signatures = convert(value, layout)
             certificate = ExecutorCertificate(convert((kind, *fields), Attestation), decode_signers(bitmap), signatures)

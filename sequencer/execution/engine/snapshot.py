@@ -41,7 +41,7 @@ from sequencer.protocol.items.outcome import OutcomeLeaf
 from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
 from sequencer.protocol.state.state_tree import StateTree, build_tree
 
-SNAPSHOT_FORMAT = "ssq-snapshot-2"
+SNAPSHOT_FORMAT = "ssq-snapshot-3"
 MAX_NAMESPACES = 257
 """256 rollups and the system."""
 

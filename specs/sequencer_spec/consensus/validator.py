@@ -27,7 +27,7 @@ from sequencer_spec.types.block import FLAG_RESERVED, BlockHeader, Cut, Finalize
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
-PROTOCOL_VERSION = 10
+PROTOCOL_VERSION = 11
 SUSPENSION_VIEWS_PER_VALIDATOR = 64
 MAX_LISTED = 64
 """The limit on the certificates or votes in a HELLO, and on the certificates in a response."""

@@ -590,6 +590,8 @@ class Interpreter:
                 return "STALE"
             del self.suspended[attestation.rollup]
             return ""
+        if not isinstance(attestation, RootAttestation):  # Only an optimistic rollup has assertions (W10).
+            return "STALE"
         newest = self.roots[attestation.rollup].height if attestation.rollup in self.roots else 0
         if not newest < attestation.height < self.height:
             return "STALE"

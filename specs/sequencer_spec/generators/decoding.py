@@ -11,18 +11,19 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import GENESIS, fill, make_leg, to_wire
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.proofs import CertifiedChain, ListProof
-from sequencer_spec.types.attestation import Attestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import Assertion, Attestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash, decode_payload
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceIs, Operation, OutputReference
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
-from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind
+from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind, Security
 from sequencer_spec.types.inbox import SegmentVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.steps import Applied, Void
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 TYPES: dict[str, Any] = {
@@ -55,6 +56,9 @@ def _list_object_cases() -> list[Case]:
     def verdict(**changes: Any) -> tuple[str, VerdictAttestation]:
         return "Attestation", replace(VerdictAttestation(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
 
+    def assertion(*results: object) -> tuple[str, object]:
+        return "Attestation", (Assertion.KIND, 3, 5, 0, fill(1), results)
+
     references, read = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4, AccessMode.READ
     no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
     legs, attestations = "objects#leg", "objects#verdictattestation"
@@ -68,6 +72,7 @@ def _list_object_cases() -> list[Case]:
         ("A commitment", "objects#commitment", ("Commitment", COMMITMENT)),
         ("A YES with outputs", attestations, verdict(outputs=((0, "b", 1), (1, "a", 0)))),
         ("A NO with a reason", attestations, verdict(**no)),
+        ("An assertion", "objects#assertion", assertion(Applied(fill(2), samples.MESSAGE), Void(fill(3)))),
     ]
     invalid = [
         ("A negative integer", "1", argument("ff")),
@@ -113,6 +118,8 @@ def _list_object_cases() -> list[Case]:
         ("A NO whose reason has no path", attestations, verdict(verdict=Verdict.NO, reason="TOO_LOW")),
         ("A NO with outputs", attestations, verdict(**no, outputs=((0, "a", 1),))),
         ("A YES with a repeated output", attestations, verdict(outputs=((0, "a", 1), (0, "a", 2)))),
+        ("An assertion without results", "objects#assertion", assertion()),
+        ("An assertion with 257 results", "objects#assertion", assertion(*[Void(fill(3))] * 257)),
         (
             "A root that is resolved above its height",
             "objects#rootattestation",
@@ -177,9 +184,13 @@ def _list_genesis_cases() -> list[Case]:
         validators = tuple(replace(each, l1_address=addresses[i]) for i, each in enumerate(GENESIS.validators))
         return replace(GENESIS, validators=validators, l1=L1Config(1, b"\xcc" * 20))
 
+    def secure(index: int = samples.EXTERNAL, security: str = Security.OPTIMISTIC, **changes: Any) -> Genesis:
+        return rollup(index, **{"security": security, "gas_per_second": 4_000_000, **changes})
+
     addresses = [bytes([index]) * 20 for index in range(1, 5)]
     external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
+    seated = replace(executors[0], account=GENESIS.validators[0].public_key)
     oversized = (replace(GENESIS.rollups[0], state_quota=448 << 20), *GENESIS.rollups[1:])
     crowded = replace(parameters(max_batch_bytes=1 << 20), validators=samples.list_validators(*[1] * 64))
     predecessor = Predecessor(fill(1), 9, fill(2), fill(3), (("gold", 5), ("silver", 6)))
@@ -193,6 +204,9 @@ def _list_genesis_cases() -> list[Case]:
     valid = [
         ("A continuation", "19 20 21", continued),
         ("A genesis with every kind of rollup", "1 3 5 6 7", GENESIS),
+        ("An optimistic rollup", "22 24 25", secure()),
+        ("An optimistic rollup with a plug-in", "22", secure(vm="counter", plugin=Plugin("1.0", True))),
+        ("A validity rollup", "23", secure(security=Security.VALIDITY)),
         ("A genesis with initial state", "2", rollup(1, state=(("B", 1), ("a", b"blue")))),
         ("A genesis with fee balances", "4", replace(GENESIS, fee_balances=((fill(1), 5), (fill(2), 0)))),
         ("A genesis with a plug-in", "objects#genesis", rollup(1, vm="counter", plugin=Plugin("1.0", True))),
@@ -233,6 +247,15 @@ def _list_genesis_cases() -> list[Case]:
         ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
         ("A transfer rollup in a call group", "12", rollup(1, call_group=1)),
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
+        ("An unknown security setting", "objects#genesis", secure(security="trusted")),
+        ("A secured rollup without a gas rate", "12", secure(gas_per_second=0)),
+        ("A secured embedded rollup", "22", secure(1)),
+        ("A secured client rollup", "22", secure(samples.CLIENT)),
+        ("A validity rollup with the VM amm", "23", secure(security=Security.VALIDITY, vm="amm")),
+        ("A validity rollup with a plug-in", "23", secure(security=Security.VALIDITY, plugin=Plugin("1.0", True))),
+        ("A continuation with a secured rollup", "24", replace(secure(), predecessor=predecessor)),
+        ("A validator's account with a seat of a secured rollup", "25", secure(executors=(seated,))),
+        ("A challenge window of no heights", "14", parameters(challenge_heights=0)),
         ("Another signature scheme", "13", replace(GENESIS, scheme="ed25519-zip215")),
         ("State quotas above 512 MiB in total", "18", replace(GENESIS, rollups=oversized)),
         ("A continuation with fee balances", "19", replace(continued, fee_balances=((fill(1), 5),))),

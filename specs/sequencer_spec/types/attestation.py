@@ -11,6 +11,7 @@ from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import MAX_EXECUTORS, Digest, Height, Identifier, LegIndex, RollupId, Signature
+from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Applied, StepResult
 
 LegOutput: TypeAlias = tuple[LegIndex, Identifier, U64]
 AncestorOutcome: TypeAlias = tuple[Digest, Status, Digest]
@@ -82,7 +83,22 @@ class RootAttestation(_Attestation):
         require(self.resolved_height <= self.height, "resolved_height must be at most height")
 
 
-Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation
+@dataclass(frozen=True)
+class Assertion(_Attestation):
+    """The results of one segment's steps on an optimistic rollup (W10)."""
+
+    KIND: ClassVar = 10
+    height: Height
+    segment: U64
+    start_root: Digest
+    results: Annotated[tuple[StepResult, ...], Range(1, MAX_SEGMENT_STEPS)]
+
+    def get_root(self, count: int) -> Digest:
+        """Return the asserted state root after the first `count` steps."""
+        return [self.start_root, *(each.root for each in self.results[:count] if isinstance(each, Applied))][-1]
+
+
+Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation | Assertion
 
 
 def compute_attestation_signing_bytes(chain_id: Digest, attestation: Attestation) -> bytes:

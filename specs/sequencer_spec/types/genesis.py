@@ -74,6 +74,14 @@ class RollupKind(enum.StrEnum):
     EXTERNAL = "external"
 
 
+class Security(enum.StrEnum):
+    """What stops the executors of an external rollup from taking what it holds (W1)."""
+
+    ATTESTED = "attested"
+    OPTIMISTIC = "optimistic"
+    VALIDITY = "validity"
+
+
 @dataclass(frozen=True)
 class Plugin:
     """A VM that is not built in (A40)."""
@@ -98,6 +106,7 @@ class Rollup:
     state_quota: Annotated[int, Range(0, MAX_STATE_BYTES)] = 32 << 20
     call_group: Annotated[int, Range(0, 255)] = 0
     gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
+    security: Security = Security.ATTESTED
 
     def validate(self) -> None:
         is_external = self.kind == RollupKind.EXTERNAL
@@ -108,8 +117,21 @@ class Rollup:
         require(self.vm != (DATA_VM if is_external else CLIENT_VM), "the VM requires the other kind")
         require(bool(self.chain_id) == (self.vm in (EVM_VM, CLIENT_VM)), "exactly the Ethereum rollups have a chain id")
         require(not self.call_group or (self.vm == EVM_VM and not is_external), "only embedded EVMs have a call group")
-        is_rated = self.gas_per_second >= 4_000_000 if self.chain_id and is_external else self.gas_per_second == 0
-        require(is_rated, "exactly the external Ethereum rollups have a gas rate")
+        has_rate = self.is_secured or (self.chain_id and is_external)
+        is_rated = self.gas_per_second >= 4_000_000 if has_rate else self.gas_per_second == 0
+        require(is_rated, "exactly the external Ethereum rollups and the secured rollups have a gas rate")
+        require(not self.is_secured or (is_external and self.vm != CLIENT_VM), "validators can run a secured rollup")
+        is_payment = self.vm == "transfer" and self.plugin is None
+        require(self.security != Security.VALIDITY or is_payment, "a validity rollup has the VM transfer")
+
+    @property
+    def is_secured(self) -> bool:
+        return self.security != Security.ATTESTED
+
+    @property
+    def seat_accounts(self) -> list[Address]:
+        """The account that owns each executor's seat (A52)."""
+        return [each.account or each.public_key for each in self.executors]
 
     @property
     def executor_threshold(self) -> int:
@@ -165,6 +187,8 @@ class Genesis:
         require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
+        require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
+        require(self.predecessor is None or not self.secured_rollups, "a continuation has no secured rollup")
         require(sum(self.state_quotas.values()) <= MAX_STATE_BYTES, "the state quotas must fit in a snapshot (A28)")
         lane_share = (64 << 20) // len(self.validators)
         require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
@@ -184,6 +208,15 @@ class Genesis:
     def committee(self) -> Committee:
         """The validators of epoch 0."""
         return make_committee(self.chain_id, 0, [each.to_validator(i) for i, each in enumerate(self.validators)])
+
+    @cached_property
+    def secured_rollups(self) -> frozenset[RollupId]:
+        return frozenset(rollup.id for rollup in self.rollups if rollup.is_secured)
+
+    @property
+    def bonded_accounts(self) -> set[Address]:
+        """The accounts that start with the executor bond (W5)."""
+        return {account for rollup in self.rollups if rollup.is_secured for account in rollup.seat_accounts}
 
     @property
     def header(self) -> BlockHeader:

@@ -54,6 +54,10 @@ class Parameters:
     unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000
     jail_min_views: Annotated[int, Range(1, 10**9)] = 32
     rollup_deposit: U64 = 1_000_000_000
+    executor_bond: Annotated[int, Range(1, 10**15)] = 1_000_000_000
+    challenge_ms: Annotated[int, Range(1, 2**48)] = 3_600_000
+    challenge_heights: Annotated[int, Range(1, 10**9)] = 2_000
+    upload_deposit: Annotated[int, Range(1, 10**15)] = 50_000_000
 
     def validate(self) -> None:
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")

@@ -15,9 +15,10 @@ from sequencer.protocol.chain import batch, block, commitment, epoch_change, evi
 from sequencer.protocol.crypto.hashing import Tag
 from sequencer.protocol.host import peer_messages
 from sequencer.protocol.host.recovery import RecordKind
-from sequencer.protocol.items import attestation, bundle, cross_rollup, inbox, outcome
+from sequencer.protocol.items import attestation, bundle, cross_rollup, inbox, outcome, steps
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.security import uploads
 from sequencer.protocol.signing import SignatureKind
 from tests.support.core.committee import at
 from tests.support.core.replicas import ReplicaCluster
@@ -48,7 +49,11 @@ OBJECTS = {
         attestation.VerdictAttestation,
         attestation.HeartbeatAttestation,
         attestation.RootAttestation,
+        attestation.Assertion,
         attestation.ExecutorVote,
+        steps.Step,
+        uploads.Challenge,
+        uploads.AccountAssertion,
         cross_rollup.CrossRollupMessage,
         cross_rollup.MessageDelivery,
         evidence.SignedDigest,

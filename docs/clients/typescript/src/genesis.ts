@@ -58,6 +58,7 @@ const rollup = c.struct({
   stateQuota: c.uint(MAX_STATE_BYTES),
   callGroup: c.uint(255),
   gasPerSecond: c.uint(50_000_000),
+  security: c.pattern(/^(attested|optimistic|validity)$/) as c.Codec<"attested" | "optimistic" | "validity">,
 });
 
 const predecessor = c.struct({
@@ -112,19 +113,29 @@ export function decodeGenesis(data: Uint8Array): Genesis {
     "genesis.rollups",
     "free of repeated chain ids",
   );
-  rollups.forEach(({ vm, kind, executors, evmChainId, callGroup, gasPerSecond }, i) => {
+  rollups.forEach(({ vm, kind, executors, evmChainId, plugin, callGroup, gasPerSecond, security }, i) => {
     const [path, isExternal] = [`genesis.rollups[${i}]`, kind === "external"];
     c.check(isExternal === executors.length > 0, path, "external exactly if it has executors");
     c.check(vm !== (isExternal ? "data" : "client"), `${path}.kind`, `a kind that suits the VM ${vm}`);
     const isEthereum = vm === "evm" || vm === "client";
     c.check(isEthereum === evmChainId > 0n, `${path}.evmChainId`, "set exactly for evm and client");
+    const isSecured = security !== "attested";
+    c.check(!isSecured || (isExternal && vm !== "client"), `${path}.security`, "attested if embedded or a client");
+    c.check(security !== "validity" || (vm === "transfer" && !plugin), `${path}.vm`, "transfer for validity proofs");
     c.check(
-      isEthereum && isExternal ? gasPerSecond >= 4_000_000 : gasPerSecond === 0,
+      isSecured || (isEthereum && isExternal) ? gasPerSecond >= 4_000_000 : gasPerSecond === 0,
       `${path}.gasPerSecond`,
-      "at least 4,000,000 for an external Ethereum rollup, and 0 for others",
+      "at least 4,000,000 for an external Ethereum or secured rollup, and 0 for others",
     );
     c.check(callGroup === 0 || (vm === "evm" && !isExternal), `${path}.callGroup`, "0 outside embedded EVM rollups");
   });
+  const bonded = rollups.flatMap(({ security, executors }) => (security === "attested" ? [] : executors));
+  c.check(fields.predecessor === null || bonded.length === 0, "genesis.rollups", "attested in a continuation");
+  c.check(
+    bonded.every(({ account, publicKey }) => !accounts.includes(account ?? publicKey)),
+    "genesis.rollups",
+    "free of secured seats that a validator's account owns",
+  );
   c.check(
     fields.ethereumState.every(({ key, value }) => /^[acs]\//.test(key) && typeof value === "string"),
     "genesis.ethereumState",

@@ -1,0 +1,56 @@
+"""The steps of a secured rollup and their results (objects.md, "Steps and uploads")."""
+
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, TypeAlias
+
+from sequencer_spec.encoding import U64, Range, encode, require
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.types.bundle import MAX_REFERENCES_PER_LEG, Bundle
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.primitives import MAX_LEGS, Digest, Height, Identifier, LegIndex
+
+MAX_SEGMENT_STEPS = 256
+
+
+@dataclass(frozen=True)
+class Step:
+    """A committed bundle or delivery, with everything but the state that determines its result (W2)."""
+
+    bundle: Bundle | None = None
+    message: CrossRollupMessage | None = None
+    height: Height = 0
+    time_ms: U64 = 0
+    inputs: Annotated[tuple[tuple[LegIndex, Identifier, U64], ...], Range(0, MAX_LEGS * MAX_REFERENCES_PER_LEG)] = ()
+
+    def validate(self) -> None:
+        require((self.bundle is None) != (self.message is None), "a step has either a bundle or a message")
+
+    @property
+    def item_id(self) -> Digest:
+        item = self.bundle or self.message
+        assert item is not None
+        return item.id
+
+    @property
+    def digest(self) -> Digest:
+        return hash_tagged(Tag.STEP, encode((self.item_id, self.height, self.time_ms, self.inputs)))
+
+
+@dataclass(frozen=True)
+class Applied:
+    """The state root after a step that has run, and its export (W9)."""
+
+    KIND: ClassVar = 1
+    root: Digest
+    export: CrossRollupMessage | None = None
+
+
+@dataclass(frozen=True)
+class Void:
+    """The result of a step that cannot run (W9)."""
+
+    KIND: ClassVar = 2
+    item_id: Digest
+
+
+StepResult: TypeAlias = Applied | Void
