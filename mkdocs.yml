@@ -83,6 +83,7 @@ nav:
       - Rollups:
           - guides/custom-vm.md
           - guides/external-executors.md
+          - guides/optimistic-rollups.md
           - guides/registration.md
           - guides/data-rollups.md
       - Testing:

@@ -187,7 +187,11 @@ def init(
     ] = None,
     executes: Annotated[
         str | None,
-        Option(metavar="ROLLUP", rich_help_panel=MEMBERS_SECTION, help="With --keys: make an executor instead."),
+        Option(
+            metavar="ROLLUP",
+            rich_help_panel=MEMBERS_SECTION,
+            help="With --keys: make an executor instead. With --full-node: watch this secured rollup.",
+        ),
     ] = None,
     member: Annotated[
         list[Path] | None,
@@ -254,7 +258,9 @@ def init(
     if mode not in ("full-node", "candidate"):
         reject_options("requires --full-node or --candidate", peers=peers, seeds=seeds, rpc=rpc)
     if mode != "keys":
-        reject_options("requires --keys", stake_account=stake_account, executes=executes)
+        reject_options("requires --keys", stake_account=stake_account)
+    if mode not in ("keys", "full-node"):
+        reject_options("requires --keys or --full-node", executes=executes)
 
     read_export = partial(read_exports, export, predecessor, trust, passphrase)
     if keys is not None:
@@ -264,7 +270,7 @@ def init(
         result = join_genesis(home, genesis, overrides, l1, read_export, any(continuing.values()))
     elif genesis is not None:
         name, address = (name or "full0", None) if candidate is None else _parse_validator(candidate, "--candidate")
-        result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase)
+        result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes)
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
         plan: _NewNetwork | Continuation
@@ -415,14 +421,16 @@ def _init_node(
     rpc: str | None,
     overrides: Mapping[str, object],
     passphrase: bytes | None,
+    watched: str | None,
 ) -> dict[str, object]:
-    """Create the home of a full node, or of a candidate validator if it has an `address`."""
+    """Create the home of a full node, which may watch a secured rollup, or of a candidate if it has an `address`."""
     import secrets
 
     from sequencer.api.genesis_file import read_genesis
     from sequencer.node.home.config import NodeConfig
     from sequencer.node.home.config_file import override
     from sequencer.node.home.home import compute_peer_ids, read_state_file, write_home
+    from sequencer.protocol.crypto.signatures import Ed25519Signer
     from sequencer.testing.devnet.configs import choose_listen_address
     from sequencer.testing.devnet.network import make_full_node_keys, make_validator_keys
 
@@ -441,6 +449,12 @@ def _init_node(
         first_ports = {peer: replace(public, port=max(0, public.port - 2)) for peer, public in follows.items()}
         settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address, "p2p.peers": first_ports}
     keys = make_full_node_keys(None, name) if address is None else make_validator_keys(secrets.token_bytes(32), name)
+    account = {}
+    if watched is not None:
+        if not genesis.get_rollup_by_name(watched).is_secured:
+            raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
+        keys, settings["executor.rollup"] = replace(keys, executor=(seed := secrets.token_bytes(32))), watched
+        account = {"account": "0x" + Ed25519Signer(seed).public_key.hex()}
     config, state = override(NodeConfig(name), settings), read_state_file(genesis_file.parent, genesis)
     write_home(home, config, keys, genesis, passphrase=passphrase, inherited_state=state)
     return {
@@ -449,6 +463,7 @@ def _init_node(
         "peer_id": compute_peer_ids(keys)["open"],
         "follows": [*follows, *seed_peers],
         "rpc": str(listen),
+        **account,
     }
 
 

@@ -156,7 +156,7 @@ class ExecutionConfig:
     trust_peers: bool = False
     """Whether to accept such a state from one peer, although it lacks the signatures of a majority of the executors."""
     behaviour: str = ""
-    """On a devnet, "false-attestations" makes the executor Byzantine."""
+    """On a devnet, "false-attestations" or "forged-exports" makes the executor Byzantine."""
     rpc_url: str = ""
     """For a rollup of the VM "client", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
     empty, the node runs geth from PATH itself.

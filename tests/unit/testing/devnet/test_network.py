@@ -167,3 +167,24 @@ def test_rollups_without_a_state_quota_share_what_is_left_apart_from_room_for_re
     assert generate_network(config).genesis.state_quotas == {0: 64 << 20, 1: 400 << 20, 2: 12 << 20, 3: 12 << 20, 4: 0}
     with pytest.raises(LocalError, match="state_quota"):
         generate_network(DevnetConfig(1, f"a:state_quota={500 << 20}", 1))
+
+
+@pytest.mark.parametrize(
+    ("rollup", "remedy"),
+    [
+        ("r:security=optimistic", "add :executors=N"),
+        ("r:client:executors=1:security=optimistic", "use the VM evm"),
+        ("r:amm:executors=1:security=validity", "use security=optimistic"),
+        ("r:executors=1:security=zk", "expected security=attested"),
+        ("r:executors=1:security=validity:security=optimistic", "repeated"),
+    ],
+)
+def test_W1_impossible_security_setting_names_the_remedy(rollup: str, remedy: str) -> None:
+    with pytest.raises(LocalError, match=remedy):
+        parse_rollups(rollup)
+
+
+def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challenge() -> None:
+    genesis = generate_network(DevnetConfig(1, "r:executors=2:security=optimistic", 1, has_public_keys=False)).genesis
+    balances = [dict(genesis.fee_balances)[each.public_key] for each in genesis.rollups[0].executors]
+    assert min(balances) > 2 * genesis.parameters.upload_deposit
