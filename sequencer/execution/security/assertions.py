@@ -82,8 +82,8 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
                 system.set(key, None)
                 effects -= 1
         yield
-    changes = {"asserted": false.segment, "effects": effects, "frauds": progress.frauds + 1}
-    context.set_progress(replace(progress, asserted_root=false.start_root, **changes))
+    progress = replace(progress, asserted=false.segment, asserted_root=false.start_root)
+    context.set_progress(replace(progress, effects=effects, frauds=progress.frauds + 1))
 
 
 def finalize_next(context: RollupContext) -> bool:

@@ -57,7 +57,7 @@ class StepLog:
 
     def make_assertion(self, rollup: RollupId, height: Height, segment: int, step_count: int) -> Assertion | None:
         """Return the true assertion on a closed segment, or None if the log lacks some of its steps."""
-        steps = self.segments.get(segment, ())
+        steps = self.segments.get(segment, [])
         if len(steps) != step_count:
             return None
         return Assertion(rollup, height, segment, steps[0].previous_root, tuple(each.result for each in steps))

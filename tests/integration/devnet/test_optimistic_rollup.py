@@ -13,13 +13,15 @@ from examples import fraud
 from sequencer.protocol.security.records import StepStatus
 from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.testing.devnet.api import Devnet
-from tests.support.tools import needs_anvil, needs_chromium
+from tests.support.tools import TOOL_PATH, needs_chromium, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 
-@needs_anvil
-def test_example_fraud_stops_the_theft_only_with_a_watcher() -> None:
+@needs_foundry
+def test_example_fraud_stops_the_theft_only_with_a_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", TOOL_PATH)
+    monkeypatch.setattr(fraud, "WINDOW_SECONDS", 12)  # The watcher may get little CPU beside other tests.
     assert fraud.main(is_json=True) == 0
 
 
@@ -49,4 +51,3 @@ def test_dashboard_shows_an_open_window_and_a_provisional_receipt() -> None:
         page.get_by_role("searchbox").fill(bundle_id)
         page.get_by_role("button", name="Search").click()
         expect(page.get_by_text("provisional on vault")).to_be_visible()
-        page.screenshot(path="/tmp/dash.png", full_page=True)

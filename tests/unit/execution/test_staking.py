@@ -22,6 +22,7 @@ from sequencer.protocol.items.accusation import L1Offence, SignedCheckpoint, mak
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.interface import BlockContext
 from sequencer_spec.execution import staking as spec_staking
 from tests.support.core.staking import (
     EPOCH_MS,
@@ -263,7 +264,8 @@ def test_K4_stake_stays_slashable_until_its_last_epoch_is_anchored_or_the_bridge
     ):
         system = Journal(chain.engine.get_state(0))
         system.set(key, value)
-        assert [each.amount for each in unbonding.release_stakes(system, chain.engine.header.time_ms, rules)] == amounts
+        block = BlockContext(chain.engine.height, chain.engine.time_ms)
+        assert [each.amount for each in unbonding.release_stakes(system, block, rules)] == amounts
     assert chain.accuse(make_offence(chain.genesis, "v0", 1)) == ""
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -123,7 +124,7 @@ def test_W7_forgotten_void_step_is_never_reported_as_final(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("change", [{"amount": FUNDS + 1}, {"source": 9}, {"destination": 9}, {"destination": 0}])
-def test_W7_unchallenged_false_export_creates_no_assets(change: dict[str, int]) -> None:
+def test_W7_unchallenged_false_export_creates_no_assets(change: dict[str, Any]) -> None:
     log = SecuredLog()
     log.run(log.bundle(send(USER, 7)))
     assertion = log.make_assertion()

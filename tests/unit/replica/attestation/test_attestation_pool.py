@@ -18,7 +18,7 @@ from sequencer.protocol.items.attestation import (
     Verdict,
     make_executor_certificate,
 )
-from sequencer.protocol.items.item import check_item
+from sequencer.protocol.items.item import check_item, decode_certificate_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.replica.attestation import attestation_pool
@@ -35,6 +35,7 @@ class FakeState:
     decided: set[Digest] = field(default_factory=set)
     stale: set[Digest] = field(default_factory=set)
     confirmed: set[Digest] = field(default_factory=set)
+    unbonded: set[int] = field(default_factory=set)
     unknown: set[Digest] = field(default_factory=set)
     """Bundles that are not ordered yet or whose decisions have been pruned."""
 
@@ -49,6 +50,9 @@ class FakeState:
 
     def is_assumption_final(self, bundle_id: Digest, rollup: RollupId) -> bool:
         return bundle_id in self.confirmed
+
+    def lacks_bond(self, rollup: RollupId, seat: int) -> bool:
+        return seat in self.unbonded
 
 
 @pytest.fixture
@@ -267,3 +271,9 @@ def test_executor_without_a_lane_ignores_votes_for_its_own_rollup(state: FakeSta
     pool.on_votes([sign_vote(make_verdict("b"), 0), sign_vote(make_verdict("b", DELTA), 0)])
     assert pool.counters.stored == 1
     assert len(pool.get_verdicts(name_digest("b"), DELTA)) == 1
+
+
+def test_W5_vote_of_an_unbonded_seat_does_not_enter_a_certificate(state: FakeState, pool: AttestationPool) -> None:
+    state.unbonded.add(0)
+    pool.on_votes(sign_votes(make_verdict("bundle"), range(3)))
+    assert [decode_certificate_item(each.item).signers for each in pool.get_candidates()] == [(1, 2)]

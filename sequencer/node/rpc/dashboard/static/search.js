@@ -100,7 +100,7 @@ async function describeBlock({ committee }, height) {
 async function describeTransaction(chains, receipt, report) {
   const fields = listFields({
     Id: code(receipt.id),
-    Status: [statusLabel(receipt.status), receipt.is_final && " and final"],
+    Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
     Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason)),
     "Ordered at": receipt.ordered_at && ["height ", heightLink(receipt.ordered_at.height)],
