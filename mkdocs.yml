@@ -84,6 +84,7 @@ nav:
           - guides/custom-vm.md
           - guides/external-executors.md
           - guides/optimistic-rollups.md
+          - guides/validity-rollups.md
           - guides/registration.md
           - guides/data-rollups.md
       - Testing:

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Generic, TypeAlias, TypeVar, cast, get_args
 
 from msgspec import Meta, Struct, field
 
-from sequencer.api import claims, ethereum, results
+from sequencer.api import claims, ethereum, results, validity
 from sequencer.api.encoding import U64, BlockHeight, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.security import SecurityInfo
@@ -332,6 +332,12 @@ GET_SOLVENCY = Method(
     "seq_getSolvency", claims.SolvencyParams, claims.SolvencyResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True
 )
 """Returns the supply of each asset and the totals of the claims on it at the end of an epoch."""
+GET_BACKLOG = Method("seq_getBacklog", validity.BacklogParams, validity.BacklogResponse)
+"""Returns the proven state of a validity rollup, and the steps that its next proof should cover."""
+GET_PROVEN_BALANCES = Method(
+    "seq_getProvenBalances", validity.ProvenBalancesParams, validity.ProvenBalancesResponse, _STATE_ERRORS
+)
+"""Returns a page of a validity rollup's balances after its last final step. Only its executors have them."""
 STATUS = Method("seq_status", NoParams, results.StatusResponse, is_open_during_alarm=True)
 """Returns the status of the node."""
 VALIDATORS = Method(

@@ -11,13 +11,13 @@ import typer
 from typer.core import TyperGroup
 
 from sequencer import __version__
-from sequencer.cli import account, bridge, bundle, init, new, node, proof, query, rollup, stake
+from sequencer.cli import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
 from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
 
 SECTIONS = {
-    "Run": ("devnet", "new", "init", "node"),
+    "Run": ("devnet", "new", "init", "node", "prove"),
     "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "rollup", "example"),
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
@@ -41,6 +41,7 @@ app = typer.Typer(
 app.command(cls=SectionedCommand)(devnet.devnet)
 app.command(cls=SectionedCommand)(init.init)
 app.command()(new.new)
+app.command()(prove.prove)
 app.command()(query.status)
 app.command()(workloads.example)
 app.command()(simulate.simulate)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from functools import partial
 
-from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind, Security
+from sequencer.protocol.chain.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Rollup, RollupKind
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.bundle import WITHDRAW
 from sequencer.protocol.primitives import RollupId
@@ -48,12 +48,12 @@ def has_balances(rollup: Rollup) -> bool:
 def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> list[Rollup]:
     """Return the rollups whose VMs a node needs, given the external rollups that it executes.
 
-    Every node needs the VM of an optimistic rollup, because it replays the steps that are challenged (W12).
+    Every node needs the VM of a secured rollup, to replay a challenged step (W12) or to read a payment (Z3).
     """
     return [
         each
         for each in genesis.rollups
-        if each.kind is RollupKind.EMBEDDED or each.security is Security.OPTIMISTIC or each.id in external_rollups
+        if each.kind is RollupKind.EMBEDDED or each.is_secured or each.id in external_rollups
     ]
 
 

@@ -45,6 +45,7 @@ def example(
             "bridge",
             "frontrun",
             "fraud",
+            "validity",
         ],
         Argument(metavar="NAME", help="Example to run."),
     ],
@@ -74,6 +75,7 @@ def example(
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     fraud          A fraud proof stops a theft by most of a rollup's executors (starts its own devnet and anvil)
+    validity       One proof makes two rollups final (starts its own devnet, and compiles the prover)
     """
     # A wheel holds the examples as data. Their directory goes first, because py-libp2p installs a package `examples`.
     packaged = Path(__file__).parent / "data"
@@ -82,7 +84,7 @@ def example(
         reject_options("applies only to the example frontrun", swaps=swaps)
     if name != "mixed":
         reject_options("applies only to the example mixed", geth=geth or None)
-    if name in ("mixed", "staking", "bridge", "frontrun", "fraud"):
+    if name in ("mixed", "staking", "bridge", "frontrun", "fraud", "validity"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         options = {"uses_geth": True} if geth else {} if swaps is None else {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))

@@ -68,7 +68,7 @@ class AdmissionChecks:
 
     def _check_gas(self, bundle: Bundle) -> Rejection | None:
         """Return a rejection if the bundle needs gas on a rollup whose budget is spent (A36, W4)."""
-        for rollup in () if self._config.is_forced else compute_budgeted_gas(bundle, self._config.security.rollups):
+        for rollup in () if self._config.is_forced else compute_budgeted_gas(bundle, self._config.security.settings):
             parameters = self._config.get_gas_parameters(rollup)
             if get_available_gas(self._system.get_amount, rollup, self._block.time_ms, parameters) <= 0:
                 return Rejection(Reason.GAS_FULL, "item")
@@ -77,7 +77,7 @@ class AdmissionChecks:
     def _check_segments(self, bundle: Bundle) -> Rejection | None:
         security = self._config.security
         for rollup in () if self._config.is_forced else filter(security.rollups.__contains__, bundle.rollups):
-            if rejection := segments.check_room(security.make_context(rollup, self._system, self._block)):
+            if rejection := segments.check_room(security.make_context(rollup, self._system, self._block), bundle):
                 return rejection
         return None
 

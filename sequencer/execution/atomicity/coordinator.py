@@ -46,7 +46,7 @@ from sequencer.execution.atomicity.state_quota import Growth, is_system_exit, re
 from sequencer.execution.atomicity.system_vm import SystemVM
 from sequencer.execution.atomicity.verdicts import collect_verdicts
 from sequencer.execution.messaging import deliveries, reserves
-from sequencer.execution.security import bonds, segments
+from sequencer.execution.security import bonds
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
@@ -245,7 +245,7 @@ class Coordinator:
             return ItemResult(index, bundle.id, Status.INADMISSIBLE, item.reason.value, 0)
         if not is_decrypted:
             system_state.consume_sequence(self._system, bundle)
-        for rollup, gas in compute_budgeted_gas(bundle, self._config.security.rollups).items():
+        for rollup, gas in compute_budgeted_gas(bundle, self._config.security.settings).items():
             gas_budget.spend_gas(
                 self._system, rollup, gas, self._block.time_ms, self._config.get_gas_parameters(rollup)
             )
@@ -504,7 +504,9 @@ class Coordinator:
         signers = {key: bonds.pop_signers(self._system, each) for key, each in participant.certificates.items()}
         if participant.item.status is Status.COMMIT:
             step = participant.make_step()
-            segment = segments.add_step(context, step, signers.get(participant.final_assumption or ZERO_DIGEST, 0))
+            segment = self._supervisor.add_step(
+                context, step, signers.get(participant.final_assumption or ZERO_DIGEST, 0)
+            )
             self.runner.run_step(participant, step, segment)
 
     def _record_change(self, item: PendingItem) -> None:

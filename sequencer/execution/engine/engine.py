@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from sequencer.execution.atomicity.audit import Auditor, AuditRecord, Dispute
+from sequencer.execution.atomicity.audit import AuditRecord, Dispute
 from sequencer.execution.atomicity.coordinator import Coordinator
 from sequencer.execution.atomicity.decisions import DecidedHeight
 from sequencer.execution.atomicity.directory import make_directory_operations, read_amended_genesis
@@ -37,7 +37,6 @@ from sequencer.execution.engine.genesis_state import make_genesis_states, make_i
 from sequencer.execution.engine.history import StateVersion
 from sequencer.execution.engine.snapshot import EngineSnapshot, ExternalSnapshot, NamespaceSnapshot, read_snapshot
 from sequencer.execution.messaging.outbox import OutboxTracker
-from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.security.supervisor import SecurityConfig
 from sequencer.execution.staking.committees import CommitteeCache, EpochStart, read_epoch_start
 from sequencer.execution.staking.unbonding import get_staking_rules
@@ -99,7 +98,10 @@ def make_execution_config(
         make_directory_operations(genesis),
         frozenset(genesis.item_rules.client_rollups.values()),
         SecurityConfig(
-            {each.id: each for each in genesis.rollups if each.is_secured}, genesis.parameters, destinations
+            {each.id: each for each in genesis.rollups if each.is_secured},
+            genesis.parameters,
+            destinations,
+            genesis.item_rules.securities,
         ),
     )
 
@@ -191,13 +193,12 @@ class ExecutionEngine(ExecutedState):
         external_rollups: frozenset[RollupId],
         audits: Mapping[RollupId, AuditRecord],
     ) -> None:
-        super().__init__(config, version, decided, external_rollups)
+        super().__init__(config, version, decided, external_rollups, audits)
         self.genesis = genesis
         """The genesis with the directory under which the next block runs (A50)."""
         self._vms = vms
         self.committees = CommitteeCache(genesis, self.get_system_value)
         """The committees of the latest block's epoch and of those next to it."""
-        self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
         self._client_disputes: list[Dispute] = []
         self._run: BlockRun | None = None
         self.claims: EpochClaims | None = None
@@ -273,10 +274,6 @@ class ExecutionEngine(ExecutedState):
         """The certificates that contradict this node's execution of an external rollup, oldest first (A12)."""
         audited = (dispute for auditor in self._auditors.values() for dispute in auditor.disputes)
         return (*audited, *self._client_disputes)
-
-    def get_step_log(self, rollup: RollupId) -> StepLog:
-        """Return the log of a secured rollup that this node executes. It runs ahead while a block is in progress."""
-        return self._auditors[rollup].steps
 
     def freeze(self, rollup: RollupId, subject: Digest, offence: str) -> None:
         """Freeze a rollup whose execution client contradicts the YES on a bundle or a certified block hash (A38).

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 
 from sequencer.execution.atomicity import gas_budget, system_state
+from sequencer.execution.atomicity.audit import Auditor, AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
@@ -28,6 +29,7 @@ from sequencer.execution.engine.history import (
 )
 from sequencer.execution.security.bonds import is_bonded
 from sequencer.execution.security.context import RollupContext
+from sequencer.execution.security.step_log import StepLog
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
@@ -46,6 +48,7 @@ from sequencer.protocol.items.evm_bundle import (
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Rejection, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
+from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.external import ExternalEvmVM
@@ -64,10 +67,12 @@ class ExecutedState:
         version: StateVersion,
         decided: Iterable[DecidedHeight],
         external_rollups: frozenset[RollupId],
+        audits: Mapping[RollupId, AuditRecord],
     ) -> None:
         """Start from one version and the outcomes up to it. `external_rollups` are those that this node executes."""
         self._config = config
         self._external_rollups = external_rollups
+        self._auditors = {rollup: Auditor(record) for rollup, record in audits.items()}
         self._contradicted: set[RollupId] = set()
         """The rollups whose execution client contradicts a committed block (A38)."""
         self._history = VersionHistory(version)
@@ -161,6 +166,18 @@ class ExecutedState:
         """Return a secured rollup as the next block would find it. Nothing that is written there affects the engine."""
         block = BlockContext(self.height + 1, self.time_ms + 1)
         return self._config.security.make_context(rollup, Journal(self._latest.system), block)
+
+    def get_step_log(self, rollup: RollupId) -> StepLog:
+        """Return the log of a secured rollup that this node executes. It runs ahead while a block is in progress."""
+        return self._auditors[rollup].steps
+
+    def find_final_state(self, rollup: RollupId) -> StateTree | None:
+        """Return a validity rollup's state after its last final step, or None if this executor lacks later steps."""
+        final, log = read_progress(self.get_system_value, rollup).final, self.get_step_log(rollup)
+        oldest = read_segment(self.get_system_value, rollup, final)
+        if oldest is not None and len(log.segments.get(final, ())) < len(oldest.steps):
+            return None
+        return log.rewind(self.get_state(rollup), final)
 
     def lacks_bond(self, rollup: RollupId, seat: int) -> bool:
         """Return whether the rollup is secured and ignores the signatures of this seat (W5)."""

@@ -6,12 +6,13 @@ from collections.abc import Mapping
 
 from sequencer.execution.messaging.reserves import make_genesis_reserves
 from sequencer.execution.staking.genesis import make_genesis_stakes, map_genesis_bonds, map_genesis_stakes
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup, Security
 from sequencer.protocol.chain.inherited_state import States, read_inherited_state
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.assets import FEE_BALANCE_PREFIX, make_fee_balance_key, make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
+from sequencer.protocol.security.payments import ValidityRecord, make_proven_key
 from sequencer.protocol.security.records import Progress, make_progress_key
 from sequencer.protocol.state.journal import measure_entry
 from sequencer.protocol.state.state_tree import StateTree, build_tree
@@ -38,8 +39,12 @@ def make_genesis_states(genesis: Genesis, inherited_state: bytes | None = None) 
     system.update((make_size_key(namespace), size) for namespace, size in sizes.items() if size)
     system.update(make_genesis_stakes(genesis) + make_genesis_reserves(genesis))
     states = {rollup.id: make_initial_state(genesis, rollup, entries[rollup.id]) for rollup in genesis.rollups}
-    for rollup in genesis.item_rules.securities:
-        system[make_progress_key(rollup)] = encode(Progress(states[rollup].root, states[rollup].root))
+    for rollup, security in genesis.item_rules.securities.items():
+        root = states[rollup].root
+        if security is Security.VALIDITY:
+            record = ValidityRecord.from_genesis(genesis.chain_id, rollup, entries[rollup].items())
+            system[make_proven_key(rollup)], root = encode(record), record.proven.root
+        system[make_progress_key(rollup)] = encode(Progress(root, root))
     return {SYSTEM_NAMESPACE: build_tree(system.items()), **states}
 
 

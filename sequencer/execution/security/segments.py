@@ -5,19 +5,33 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.execution.security.context import RollupContext
+from sequencer.protocol.chain.genesis import Security
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step, extend_chain
+from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import SIGNER_BYTES, Segment, make_segment_key, read_segment
 
 SEGMENT_MS = 1_000
 MAX_UNASSERTED_SEGMENTS = 1_024
 """This bounds the steps that a watcher must keep while nobody asserts them."""
+MAX_UNPROVEN_STEPS = 1_024
+"""A validity rollup with this many steps that are not final admits only escapes, up to the next limit (Z8)."""
+MAX_UNPROVEN_STEPS_FOR_ESCAPES = 4_096
 
 
-def check_room(context: RollupContext) -> Rejection | None:
-    """Return a rejection if the rollup admits no further bundle."""
+def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
+    """Return a rejection if the rollup has no room for the bundle."""
+    if context.rollup.security is Security.VALIDITY:
+        record = read_validity(context.system.get, context.rollup.id)
+        limit = MAX_UNPROVEN_STEPS_FOR_ESCAPES if is_escape(bundle, (context.rollup.id,)) else MAX_UNPROVEN_STEPS
+        detail = f"rollup {context.rollup.name} has {limit} steps without a proof; run `sequencer prove`"
+        return (
+            None if record.steps - record.proven_steps < limit else Rejection(Reason.PENDING_FULL, "item.body", detail)
+        )
     progress = context.progress
     if progress.closed - progress.asserted < MAX_UNASSERTED_SEGMENTS:
         return None
@@ -49,7 +63,8 @@ def close_if_due(context: RollupContext) -> None:
     """
     progress = context.progress
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
-    if segment and progress.asserted == progress.closed and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
+    is_next = progress.asserted == progress.closed or context.rollup.security is Security.VALIDITY
+    if segment and is_next and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
         _close(context, segment)
 
 

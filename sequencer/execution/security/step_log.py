@@ -1,4 +1,4 @@
-"""The steps that an executor keeps until a correct assertion covers them (W13).
+"""The steps that an executor keeps until a correct assertion or a validity proof covers them (W13, Z9).
 
 The log is local, like a dispute (A12). It survives a restart because the executor's snapshots include it. A correct
 assertion can be dropped only together with an earlier false one, so the log normally holds a few seconds of steps.
@@ -83,12 +83,15 @@ class StepLog:
         if self.fraud is not None and self.fraud.segment < end:
             self.fraud = None
 
+    def rewind(self, state: StateTree, segment: int, index: int = 0) -> StateTree:
+        """Return the state before a step of a segment, given a later one. The log must have all steps in between."""
+        steps = [each for number, logged in self.segments.items() if number >= segment for each in logged][index:]
+        return state.update({key: value for each in reversed(steps) for key, value in each.undo})
+
     def make_challenge(self, vm: StepVM, state: StateTree) -> Challenge:
         """Return the challenge of the first false result in `fraud`. `state` is that after the last logged step."""
         assert self.fraud is not None
         steps = self.segments[self.fraud.segment]
         index = next(i for i, each in enumerate(steps) if each.result != self.fraud.results[i])
-        later = [each for number, segment in self.segments.items() if number > self.fraud.segment for each in segment]
-        undo = {key: value for each in reversed([*steps[index:], *later]) for key, value in each.undo}
-        witness = make_witness(vm, state.update(undo), steps[index].step)
+        witness = make_witness(vm, self.rewind(state, self.fraud.segment, index), steps[index].step)
         return Challenge(self.fraud, tuple(each.step.digest for each in steps), index, steps[index].step, witness)

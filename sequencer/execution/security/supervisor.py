@@ -6,20 +6,21 @@ from collections.abc import Container, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from sequencer.execution.security import assertions, bonds, challenges, segments
+from sequencer.execution.security import assertions, bonds, challenges, segments, validity
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.security.uploads import Uploads
-from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.chain.genesis import Rollup, Security
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Assertion, ExecutorCertificate, VerdictAttestation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import read_part
+from sequencer.protocol.items.steps import Step
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Address, RollupId
-from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent
+from sequencer.protocol.security.uploads import AccountAssertion, Challenge, UploadContent, ValidityProof
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Sliced
@@ -38,12 +39,14 @@ class SecurityConfig(NamedTuple):
     parameters: Parameters
     destinations: Container[RollupId]
     """Where exports can go."""
+    settings: Mapping[RollupId, Security]
+    """The setting of each secured rollup."""
 
     def make_context(self, rollup: RollupId, system: Journal, block: BlockContext) -> RollupContext:
         return RollupContext(self.rollups[rollup], system, block, self.parameters, self.destinations)
 
 
-NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), ())
+NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), (), {})
 
 
 class Supervisor:
@@ -87,6 +90,12 @@ class Supervisor:
         if assertion.rollup in self._logs:
             self._logs[assertion.rollup].on_asserted(assertion)
 
+    def add_step(self, context: RollupContext, step: Step, signers: int) -> int:
+        """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
+        if context.rollup.security is Security.VALIDITY:
+            validity.record_payment(context, step, self._vm_factories[context.rollup.id])
+        return segments.add_step(context, step, signers)
+
     def apply_part(self, bundle: Bundle) -> str | None:
         """Add a part of an upload, and return the reason for which its bundle aborts, if any.
 
@@ -100,6 +109,12 @@ class Supervisor:
         if content is None:
             self._uploads.settle(account, is_refunded=False)
             return "UPLOAD_MALFORMED"
+        if isinstance(content, ValidityProof):
+            if validity.is_current(self.contexts, content):
+                self._uploads.enqueue(account, 0)
+                return None
+            self._uploads.settle(account, is_refunded=True)
+            return "UPLOAD_STALE"
         context = self.contexts.get(content.assertion.rollup)
         if context is not None and isinstance(content, Challenge) and challenges.find_target(context, content):
             self._uploads.enqueue(account, context.rollup.id)
@@ -136,19 +151,28 @@ class Supervisor:
     def _verify_next(self) -> Sliced[None]:
         if (queued := self._uploads.dequeue()) is None:
             return
-        account, upload = queued
-        challenge, context = self._decode(account), self.contexts[upload.challenged]
-        assert isinstance(challenge, Challenge)
+        account, _ = queued
+        content = self._decode(account)
+        if isinstance(content, ValidityProof):
+            is_stale = not validity.is_current(self.contexts, content)  # An earlier proof may have overtaken it.
+            self._uploads.settle(account, is_stale or (yield from validity.decide_proof(self.contexts, content)))
+        else:
+            assert isinstance(content, Challenge)
+            yield from self._verify_challenge(account, content)
+
+    def _verify_challenge(self, account: Address, challenge: Challenge) -> Sliced[None]:
+        rollup = challenge.assertion.rollup
+        context = self.contexts[rollup]
         _count_challenges(context, -1)
         if challenges.find_target(context, challenge) is None:  # An earlier challenge has succeeded.
             self._uploads.settle(account, is_refunded=True)
             return
-        vm = self._vm_factories[upload.challenged](StateTree())
+        vm = self._vm_factories[rollup](StateTree())
         assert isinstance(vm, StepVM)
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
         self._uploads.settle(account, is_refunded=is_fraud)
-        if is_fraud and upload.challenged in self._logs:
-            self._logs[upload.challenged].on_dropped(challenge.assertion.segment)
+        if is_fraud and rollup in self._logs:
+            self._logs[rollup].on_dropped(challenge.assertion.segment)
 
 
 def _count_challenges(context: RollupContext, change: int) -> None:

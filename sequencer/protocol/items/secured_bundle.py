@@ -8,14 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
-from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.chain.genesis import ItemRules, Security
 from sequencer.protocol.items.bundle import BURN, Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.items.payments import check_payment
 from sequencer.protocol.items.wrapper import Wrapper
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, RollupId
 
 STEP_GAS_PER_WORK = 32_000
 """A unit of work, or a KiB of a bundle, takes this much of a secured rollup's gas budget."""
+PAYMENT_GAS = 1_000_000
+"""A step on a validity rollup takes this much instead, because a prover needs about 0.3 CPU seconds for it (Z8)."""
 MAX_UPLOAD_BYTES = 640 << 10
 """This fits the largest challenge, with its witness, its bundle, its assertion and the digests of its segment."""
 MAX_PART_BYTES = 60 << 10
@@ -26,12 +29,14 @@ def is_escape(bundle: Bundle, secured: Container[RollupId]) -> bool:
     return not bundle.decide_within and bundle.legs[0].rollup in secured
 
 
-def compute_budgeted_gas(bundle: Bundle, secured: Container[RollupId]) -> Mapping[RollupId, int]:
+def compute_budgeted_gas(bundle: Bundle, secured: Mapping[RollupId, Security]) -> Mapping[RollupId, int]:
     """Return the gas that a bundle takes from the budget of each rollup that has one (A36, W4)."""
     gas = bundle.declared_gas
     for rollup in bundle.rollups:
         if rollup in secured:
             execution = gas.get(rollup) or STEP_GAS_PER_WORK * bundle.work
+            if secured[rollup] is Security.VALIDITY:
+                execution = PAYMENT_GAS
             gas = {**gas, rollup: execution + STEP_GAS_PER_WORK * (bundle.size >> 10)}
     return gas
 
@@ -51,6 +56,8 @@ def check_secured_legs(bundle: Bundle, wrapper: Wrapper | None, rules: ItemRules
         if bundle.has_references and leg.rollup in bundle.exports:
             detail = "is on a secured rollup, whose outputs other rollups must not refer to; use a fixed amount"
             return Rejection(Reason.NOT_FINAL, path, detail)
+        if secured[leg.rollup] is Security.VALIDITY and (rejection := check_payment(bundle, leg.rollup)):
+            return rejection
     if wrapper is None:
         return None
     chain_ids = {chain_id for rollup, chain_id in rules.chain_ids.items() if rollup in secured}

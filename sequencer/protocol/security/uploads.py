@@ -1,17 +1,24 @@
-"""What accounts upload to the log, and the bundles that carry it (W8, W10, W12)."""
+"""What accounts upload to the log, and the bundles that carry it (W8, W10, W12, Z6)."""
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Annotated, TypeAlias
 
 from msgspec import Meta
 
-from sequencer.protocol.codec import MAX_ARRAY_LENGTH, WireStruct, encode
+from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U32, U64, WireStruct, encode
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.bundle import UPLOAD, Leg, Operation
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS, Step
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, RollupId
+from sequencer.protocol.validity.poseidon import is_canonical
+from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
+
+MAX_VOID_STEPS = 1_024
+"""Limit on a rollup's void steps in one proof. It exceeds the steps of a segment, so a proof can always advance."""
 
 
 class Challenge(WireStruct, frozen=True, tag=1, tag_field="kind"):
@@ -33,7 +40,38 @@ class AccountAssertion(WireStruct, frozen=True, tag=2, tag_field="kind"):
     assertion: Assertion
 
 
-UploadContent: TypeAlias = Challenge | AccountAssertion
+class ProvenSegments(WireStruct, frozen=True):
+    """What a validity proof says about one rollup, as far as validators cannot know it themselves."""
+
+    rollup: RollupId
+    first_segment: U64
+    """Where the fold starts, which is 0 or the oldest segment that is not final."""
+    end_segment: U64
+    """The first segment that it does not cover."""
+    root: Digest
+    size: U32
+    void_steps: Annotated[tuple[U64, ...], Meta(max_length=MAX_VOID_STEPS)]
+    """The numbers of the void steps in ascending order. Those that are final already may be left out."""
+
+    def validate(self) -> None:
+        if not is_canonical(self.root):
+            raise DecodeError("root", "must be four field elements")
+        if any(left >= right for left, right in pairwise(self.void_steps)):
+            raise DecodeError("void_steps", "must be strictly ascending")
+
+
+class ValidityProof(WireStruct, frozen=True, tag=3, tag_field="kind"):
+    """A fold of one validity rollup, or an aggregate of several."""
+
+    rollups: Annotated[tuple[ProvenSegments, ...], Meta(min_length=1, max_length=AGGREGATE_SLOTS)]
+    proof: bytes
+
+    def validate(self) -> None:
+        if any(left.rollup >= right.rollup for left, right in pairwise(self.rollups)):
+            raise DecodeError("rollups", "must be strictly ascending by id")
+
+
+UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof
 
 
 def make_upload_legs(content: UploadContent, account: Address) -> list[Leg]:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from msgspec import Struct
-
-from sequencer.protocol.codec import U32
+from sequencer.protocol.codec import U32, WireStruct
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.assets import BALANCE_PREFIX
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
@@ -27,7 +25,7 @@ def list_genesis_balances(entries: Iterable[tuple[str, StateValue]]) -> dict[Acc
     return dict(sorted((hash_balance_key(key), amount) for key, amount in amounts))
 
 
-class ProvenState(Struct, frozen=True):
+class ProvenState(WireStruct, frozen=True):
     """A rollup's balances and history after some number of steps."""
 
     root: Digest

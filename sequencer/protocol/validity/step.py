@@ -8,15 +8,15 @@ from msgspec import Struct
 
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.primitives import Address, Digest
 from sequencer.protocol.validity.poseidon import hash_elements, pack
 
 LIMB_BITS = 62
 """The circuit compares numbers of this width, because their sum cannot wrap around the field."""
-AMOUNT_LIMIT = 1 << LIMB_BITS
-"""Every amount and every asset's supply is below this (Z1)."""
 NUMBER_LIMIT = 1 << LIMB_BITS - 2
 KEY_BITS = 3 * LIMB_BITS
+KEY_BYTES = 24
 
 AccountKey: TypeAlias = int
 """Identifies one address's balance of one asset in the tree (Z2)."""
@@ -40,7 +40,7 @@ def make_account_key(asset: str, address: Address) -> AccountKey:
 
 def pack_key(key: AccountKey) -> bytes:
     """Return a key as three field elements, most significant first."""
-    return pack(key >> 2 * LIMB_BITS, (key >> LIMB_BITS) % AMOUNT_LIMIT, key % AMOUNT_LIMIT)
+    return pack(key >> 2 * LIMB_BITS, (key >> LIMB_BITS) % 2**LIMB_BITS, key % 2**LIMB_BITS)
 
 
 class Payment(Struct, frozen=True):

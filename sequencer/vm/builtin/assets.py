@@ -6,7 +6,7 @@ it (A20), so the engine only needs to check at startup that the genesis supply f
 
 from __future__ import annotations
 
-from sequencer.protocol.chain.genesis import Genesis, Rollup
+from sequencer.protocol.chain.genesis import Genesis, Rollup, Security
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.state import read_account
@@ -19,6 +19,7 @@ from sequencer.protocol.items.assets import (
     sum_genesis_assets,
 )
 from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
@@ -39,11 +40,14 @@ def verify_genesis_assets(genesis: Genesis) -> None:
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
             if key.startswith(WITHDRAWN_PREFIX):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: nothing can be withdrawn at genesis")
+            if rollup.security is Security.VALIDITY and not key.startswith(BALANCE_PREFIX):
+                raise LocalError(f"genesis.rollups.{rollup.name}: {key}: a validity rollup holds only balances")
         if genesis.l1 is not None and _holds_ether(rollup):
             remedy = "every unit must be backed by the contract, so fund accounts by deposits"
             raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
+    limit = AMOUNT_LIMIT - 1 if Security.VALIDITY in genesis.item_rules.securities.values() else U64_MAX  # Z1
     for asset, total in sorted(sum_genesis_assets(genesis).items()):
         if len(asset) > MAX_ASSET_LENGTH:
             raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")
-        if total > U64_MAX:
-            raise LocalError(f"genesis.rollups: the total supply of {asset} is {total}, above the limit of {U64_MAX}")
+        if total > limit:
+            raise LocalError(f"genesis.rollups: the total supply of {asset} is {total}, above the limit of {limit}")

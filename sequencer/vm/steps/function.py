@@ -11,11 +11,12 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.chain.genesis import Rollup, Security
 from sequencer.protocol.ethereum.state import is_well_formed
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.items.steps import L1_DESTINATION, MAX_WITNESS_BYTES, MIN_WITHDRAWAL_GWEI, Applied, Step
 from sequencer.protocol.items.wrapper import read_wrapper
 from sequencer.protocol.primitives import Height, RollupId, StateValue
@@ -32,6 +33,7 @@ from sequencer.vm.steps.exports import (
     list_sends,
     list_written_withdrawals,
 )
+from sequencer.vm.steps.payments import record_leaves
 from sequencer.vm.versioned_vm import SealedBlock
 
 WITNESS_LIMIT = "WITNESS_LIMIT"
@@ -115,6 +117,10 @@ class StepFunction:
         writes = vm.get_writes_since(start)
         check_writes(writes)
         writes = {key: value or None for key, value in writes.items() if not key.startswith(EXPORT_PREFIXES)}
+        if self.rollup.security is Security.VALIDITY:
+            if any(isinstance(value, int) and value >= AMOUNT_LIMIT for value in writes.values()):
+                return self._fail(step, "OVERFLOW", f"a balance below {AMOUNT_LIMIT}", "more")
+            writes = dict(record_leaves(tree, writes))
         return Effects(Applied(tree.update(writes).root, *exports), writes)
 
     def _run_evm(self, tree: PartialTree, step: Step) -> Sliced[Effects | LegFailure]:

@@ -13,10 +13,11 @@ import pytest
 from sequencer.node.prover.program import ProverProgram, build_prover
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, pack
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
-from sequencer.protocol.validity.step import AMOUNT_LIMIT, END, NOBODY, Payment
+from sequencer.protocol.validity.step import END, NOBODY, Payment
 from sequencer.protocol.validity.tree import Leaf
 from tests.support.errors import raises
 from tests.support.tools import needs_prover

@@ -204,9 +204,8 @@ def test_W9_delivery_that_a_plug_in_cannot_credit_is_provably_void(amount: int) 
     assert rollup.get_reason(Step(None, message)) == "VM_ERROR@legs[0]"
 
 
-def test_W12_every_node_has_the_vm_of_an_optimistic_rollup_but_not_of_a_validity_rollup(rollup: CheckedRollup) -> None:
+def test_W12_every_node_has_the_vm_of_a_secured_rollup(rollup: CheckedRollup) -> None:
     assert isinstance(make_vm_factories(rollup.genesis)[SECURED](StateTree()), StepVM)
     secured, other = rollup.genesis.rollups
     genesis = replace(rollup.genesis, rollups=(replace(secured, security=Security.VALIDITY), other))
-    assert SECURED not in make_vm_factories(genesis)
-    assert isinstance(make_vm_factories(genesis, {SECURED})[SECURED](StateTree()), StepVM)
+    assert isinstance(make_vm_factories(genesis)[SECURED](StateTree()), StepVM)

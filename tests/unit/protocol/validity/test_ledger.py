@@ -8,9 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, hash_elements, is_canonical, pack
-from sequencer.protocol.validity.step import AMOUNT_LIMIT, END, NOBODY, NUMBER_LIMIT, Payment
+from sequencer.protocol.validity.step import END, NOBODY, NUMBER_LIMIT, Payment
 from sequencer.protocol.validity.tree import BalanceTree
 
 DOMAIN = pack(1, 2, 3, 4)

@@ -1,0 +1,99 @@
+"""The parameters and results of the methods that serve provers (specs/validity.md)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
+
+from sequencer.api.encoding import U64, Amount, Hex32, StrictStruct, Text, make_scalar, read_hex
+from sequencer.protocol.security.payments import Backlog, ValidityRecord
+from sequencer.protocol.validity.state import ProvenState
+from sequencer.protocol.validity.step import KEY_BYTES, Payment
+
+MAX_BALANCES_PER_QUERY = 2_000
+
+if TYPE_CHECKING:
+    Hex24 = bytes
+else:
+    Hex24 = make_scalar("Hex24", read_hex, min_bytes=KEY_BYTES, max_bytes=KEY_BYTES)
+
+
+class BacklogParams(StrictStruct, frozen=True):
+    """Selects a validity rollup."""
+
+    rollup: Text
+
+
+class ProvenBalancesParams(StrictStruct, frozen=True):
+    """Selects a page of the balances of a validity rollup."""
+
+    rollup: Text
+    start: U64 | None = field(name="from", default=None)
+
+
+class PaymentInfo(Struct, frozen=True):
+    """A step as the circuit sees it. A key of zeros stands for no payer or no recipient."""
+
+    payer: Hex24
+    recipient: Hex24
+    amount: Amount
+
+
+class BacklogResponse(Struct, frozen=True):
+    """The proven state of a validity rollup, and the steps that its next proof should cover."""
+
+    domain: Hex32
+    genesis_digest: Hex32
+    root: Hex32
+    size: U64
+    step_chain: Hex32
+    void_chain: Hex32
+    proven_steps: U64
+    """The number of final steps, which is also the number of the first payment."""
+    steps: U64
+    """The number of all steps, including those after the last payment."""
+    latest_step_chain: Hex32
+    first_segment: U64
+    end_segment: U64
+    payments: tuple[PaymentInfo, ...]
+
+    @classmethod
+    def from_backlog(cls, backlog: Backlog) -> BacklogResponse:
+        record, state = backlog.record, backlog.record.proven
+        return cls(
+            *(record.domain, record.genesis_digest, state.root, state.size, state.step_chain, state.void_chain),
+            *(record.proven_steps, record.steps, record.step_chain, backlog.first_segment, backlog.end_segment),
+            tuple(
+                PaymentInfo(each.payer.to_bytes(KEY_BYTES), each.recipient.to_bytes(KEY_BYTES), Amount(each.amount))
+                for each in backlog.payments
+            ),
+        )
+
+    def to_backlog(self) -> Backlog:
+        """Reverse `from_backlog`, or raise `ValueError` if a payment is out of range."""
+        state = ProvenState(self.root, self.size, self.step_chain, self.void_chain)
+        record = ValidityRecord(
+            self.domain, self.genesis_digest, state, self.proven_steps, self.latest_step_chain, self.steps
+        )
+        payments = (
+            Payment(number, int.from_bytes(each.payer), int.from_bytes(each.recipient), each.amount)
+            for number, each in enumerate(self.payments, self.proven_steps)
+        )
+        return Backlog(record, self.first_segment, self.end_segment, tuple(payments))
+
+
+class BalanceInfo(Struct, frozen=True):
+    """A state key and its amount, which may be 0."""
+
+    key: str
+    amount: Amount
+
+
+class ProvenBalancesResponse(Struct, frozen=True):
+    """Balances after the last final step: those of the genesis, and then the others in the order of their creation."""
+
+    proven_steps: U64
+    balances: tuple[BalanceInfo, ...]
+    next: U64 | None
+    """The value of `from` for the next page, or null after the last."""

@@ -1,0 +1,88 @@
+"""The `prove` command, which makes the steps of validity rollups final."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from typer import Argument, Option
+
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, find_devnet, resolve_url
+from sequencer.cli.output import print_diagnostic, print_json, print_line
+
+if TYPE_CHECKING:
+    from sequencer.cli.wallet import Wallet
+    from sequencer.protocol.chain.genesis import Genesis, Rollup
+
+
+def prove(
+    key: Annotated[str, Option("--key", metavar="ACCOUNT", help="The account that pays for uploading the proofs.")],
+    names: Annotated[
+        list[str] | None, Argument(metavar="[ROLLUP]...", help="The validity rollups to prove (default all).")
+    ] = None,
+    executors: Annotated[
+        list[str] | None,
+        Option("--executor", metavar="URL", help="A node with a rollup's balances. Repeatable. A devnet needs none."),
+    ] = None,
+    once: Annotated[bool, Option("--once", help="Exit once the steps that have committed so far are final.")] = False,
+    directory: Annotated[
+        Path | None, Option("--dir", metavar="DIR", help="Where to keep unfinished work (default in $XDG_STATE_HOME).")
+    ] = None,
+    passphrase_file: PassphraseFile = None,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Prove the steps of validity rollups, which releases their exports.
+
+    The first run compiles the prover with Rust's cargo. One proof covers up to four rollups. After a crash, the command
+    continues from its last batch, and it needs no files of an earlier prover.
+    """
+    from sequencer.cli.stake import get_signer
+    from sequencer.cli.wallet import run_with_wallet
+    from sequencer.node.prover.program import ProverProgram, build_prover
+    from sequencer.node.prover.service import ProverService, run_in_thread
+
+    def report(sentence: str, fields: dict[str, object]) -> None:
+        print_json({**fields, "message": sentence}) if as_json else print_line(sentence)
+
+    async def run(wallet: Wallet) -> None:
+        genesis, payer = wallet.client.genesis, get_signer(wallet, key)
+        rollups = _select_rollups(genesis, names or [])
+        if (await wallet.client.get_account(payer.address)).fee_balance < genesis.parameters.upload_deposit:
+            need = f"needs a fee balance of {genesis.parameters.upload_deposit:,} for the deposit of an upload"
+            raise CommandError(f"--key {key}: {need}; fund it with `sequencer account pay`", "unfunded")
+        root = directory or Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "sequencer/prover")
+        checkpoints = root / genesis.chain_id.hex()
+        urls = executors or _list_default_executors(resolve_url(url))
+        with ProverProgram(await run_in_thread(partial(build_prover, print_diagnostic))) as program:
+            service = ProverService(wallet.client, urls, payer, rollups, program, checkpoints, report)
+            if not once:
+                print_diagnostic(f"Waiting for steps on {', '.join(rollup.name for rollup in rollups)}.")
+                await service.run()
+            counts = await service.prove_committed()
+        summary = ", ".join(f"{count:,} on {name}" for name, count in counts.items())
+        report(f"Final steps: {summary}.", {"final_steps": counts})
+
+    run_with_wallet(url, [key], passphrase_file, run)
+
+
+def _select_rollups(genesis: Genesis, names: list[str]) -> list[Rollup]:
+    from sequencer.protocol.chain.genesis import Security
+
+    available = {rollup.name: rollup for rollup in genesis.rollups if rollup.security is Security.VALIDITY}
+    if not available:
+        remedy = "create one with --rollups NAME:transfer:executors=3:security=validity"
+        raise CommandError(f"this network has no validity rollup; {remedy}")
+    for name in names:
+        if name not in available:
+            raise CommandError(f"{name!r} is not a validity rollup; choose from {', '.join(available)}")
+    return [rollup for name, rollup in available.items() if name in names or not names]
+
+
+def _list_default_executors(url: str) -> list[str]:
+    """Return the node itself, followed by the executors of the latest devnet if the node belongs to it."""
+    devnet = find_devnet()
+    nodes = [node["rpc"] for role in ("validators", "full_nodes", "executors") for node in devnet.get(role, ())]
+    return [url, *(node["rpc"] for node in devnet["executors"])] if url in nodes else [url]

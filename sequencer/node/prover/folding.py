@@ -1,0 +1,105 @@
+"""Extend the fold of one validity rollup by its backlog (Z9).
+
+A *checkpoint* is the latest fold, which the prover saves after each batch. A prover without a usable checkpoint starts
+a new fold from the proven state, so it needs nothing but that state's balances and the later steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import NamedTuple, Protocol
+
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import U64, WireStruct
+from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.security.payments import Backlog
+from sequencer.protocol.security.uploads import ProvenSegments
+from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
+from sequencer.protocol.validity.proofs import Transition, verify_transitions
+from sequencer.protocol.validity.state import list_genesis_balances
+from sequencer.protocol.validity.step import hash_balance_key
+
+
+class Circuits(Protocol):
+    """The part of `ProverProgram` that makes a fold."""
+
+    def prove_batch(self, inputs: bytes) -> bytes: ...
+
+    def fold(self, batch: bytes, previous: bytes | None) -> bytes: ...
+
+
+class Checkpoint(WireStruct, frozen=True):
+    """A fold of the steps from the start of `first_segment` up to but excluding `end_step`."""
+
+    first_segment: U64
+    end_step: U64
+    fold: bytes
+
+
+class Folded(NamedTuple):
+    """A fold of a whole backlog, with what validators need to know about it."""
+
+    segments: ProvenSegments
+    checkpoint: Checkpoint
+    previous_segment: int
+    """The first segment of the backlog."""
+
+
+def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> Ledger:
+    """Return the proven state, given the result of `iterate_balances`, which the genesis state does not need.
+
+    Raises:
+        VerificationError: The balances are not those that validators have accepted.
+    """
+    amounts = list_genesis_balances(rollup.state) | {hash_balance_key(key): amount for key, amount in balances}
+    proven = backlog.record.proven
+    with suppress(ValueError):  # An amount is not a field element.
+        if (ledger := Ledger(backlog.record.domain, amounts, proven.step_chain, proven.void_chain)).state == proven:
+            return ledger
+    raise VerificationError(f"the balances of {rollup.name} do not have the proven root", check="prover.balances")
+
+
+def fold_backlog(
+    circuits: Circuits,
+    rollup: Rollup,
+    backlog: Backlog,
+    ledger: Ledger,
+    checkpoint: Checkpoint | None,
+    on_batch: Callable[[Checkpoint], None],
+) -> Folded:
+    """Prove a backlog that is not empty. This advances `ledger`, which must be at the proven state, to its end."""
+    ledger.void_steps.clear()
+    checkpoint = _resume(backlog, ledger, checkpoint)
+    start = 0 if checkpoint is None else checkpoint.end_step - backlog.record.proven_steps
+    for offset in range(start, len(backlog.payments), BATCH_STEPS):
+        steps = backlog.payments[offset : offset + BATCH_STEPS]
+        fold = circuits.fold(circuits.prove_batch(ledger.run_batch(steps)), checkpoint.fold if checkpoint else None)
+        first_segment = checkpoint.first_segment if checkpoint else backlog.first_segment
+        on_batch(checkpoint := Checkpoint(first_segment, steps[-1].number + 1, fold))
+    assert checkpoint is not None
+    state, void_steps = ledger.state, tuple(ledger.void_steps)
+    segments = ProvenSegments(
+        rollup.id, checkpoint.first_segment, backlog.end_segment, state.root, state.size, void_steps
+    )
+    return Folded(segments, checkpoint, backlog.first_segment)
+
+
+def _resume(backlog: Backlog, ledger: Ledger, checkpoint: Checkpoint | None) -> Checkpoint | None:
+    """Advance the ledger to the end of the checkpoint and return it, unless validators would refuse its fold."""
+    record = backlog.record
+    if checkpoint is None or checkpoint.first_segment not in (0, backlog.first_segment):
+        return None
+    if not 0 <= (count := checkpoint.end_step - record.proven_steps) <= len(backlog.payments):
+        return None
+    ahead = ledger.copy() if count else ledger
+    for step in backlog.payments[:count]:
+        ahead.run(step)
+    first = record.genesis_digest if checkpoint.first_segment == 0 else record.proven.compute_digest(record.domain)
+    try:
+        verify_transitions(checkpoint.fold, [Transition(first, ahead.state.compute_digest(record.domain))])
+    except VerificationError:
+        return None  # The file is damaged, or from another history with the same genesis.
+    for step in backlog.payments[:count]:
+        ledger.run(step)
+    return checkpoint

@@ -1,0 +1,197 @@
+"""Prove the backlogs of validity rollups, and upload the proofs to the log (Z9)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol, TypeVar
+
+import trio
+
+from sequencer.api import methods
+from sequencer.api.validity import BacklogParams, ProvenBalancesParams
+from sequencer.node.prover.folding import Checkpoint, Circuits, Folded, fold_backlog, make_ledger
+from sequencer.node.store.disk import Disk
+from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
+from sequencer.protocol.security.payments import Backlog
+from sequencer.protocol.security.records import make_upload_key
+from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
+from sequencer.sdk.builder import Account, BundleBuilder
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ClientError
+from sequencer.sdk.transport import Endpoint
+
+POLL_SECONDS = 0.25
+RETRY_SECONDS = 5.0
+
+Report = Callable[[str, dict[str, object]], None]
+"""Takes a sentence about the prover's progress, and the same facts as fields."""
+_T = TypeVar("_T")
+
+
+async def run_in_thread(work: Callable[[], _T]) -> _T:
+    """Run blocking work that an interrupt need not wait for."""
+    options: dict[str, Any] = {"abandon_on_cancel": True}  # libp2p installs outdated trio stubs.
+    return await trio.to_thread.run_sync(work, **options)
+
+
+class AllCircuits(Circuits, Protocol):
+    """What the service needs of `ProverProgram`."""
+
+    def aggregate(self, folds: Sequence[bytes]) -> bytes: ...
+
+
+class ProverService:
+    """Proves some validity rollups of one network.
+
+    Args:
+        client: Serves the backlogs and takes the uploads.
+        executors: The URLs of nodes that may have the balances. Their answers are checked.
+        payer: Pays the fees of the uploads, and their deposit, which it gets back.
+        directory: Holds the checkpoints of this network.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        executors: Sequence[str],
+        payer: Account,
+        rollups: Sequence[Rollup],
+        circuits: AllCircuits,
+        directory: Path,
+        report: Report,
+    ) -> None:
+        self._client, self._executors, self._payer = client, executors, payer
+        self._rollups = sorted(rollups, key=lambda rollup: rollup.id)
+        self._circuits, self._directory, self._report = circuits, directory, report
+        directory.mkdir(parents=True, exist_ok=True)
+        self._ledgers: dict[RollupId, Ledger] = {}
+
+    async def run(self) -> None:
+        """Prove new steps until cancelled. Failures of nodes are reported and retried."""
+        while True:
+            try:
+                if not await self._prove_round():
+                    await trio.sleep(POLL_SECONDS)
+            except ClientError as error:
+                self._report(f"{error}; retrying", {"event": "retry", "error": str(error)})
+                await trio.sleep(RETRY_SECONDS)
+
+    async def prove_committed(self) -> dict[str, int]:
+        """Return each rollup's number of final steps, once those that have committed so far are among them."""
+        targets = [(await self._fetch_backlog(rollup)).record.steps for rollup in self._rollups]
+        while True:
+            backlogs = [await self._fetch_backlog(rollup) for rollup in self._rollups]
+            proven = [backlog.record.proven_steps for backlog in backlogs]
+            if all(count >= target for count, target in zip(proven, targets, strict=True)):
+                return {rollup.name: count for rollup, count in zip(self._rollups, proven, strict=True)}
+            # Waiting for the open segments saves a second proof.
+            if all(each.is_full or each.end_step >= target for each, target in zip(backlogs, targets, strict=True)):
+                await self._prove_round()
+            else:
+                await trio.sleep(POLL_SECONDS)
+
+    async def _prove_round(self) -> bool:
+        """Prove the current backlog of each rollup, and return whether there was any."""
+        folds = [folded for rollup in self._rollups if (folded := await self._fold(rollup)) is not None]
+        for start in range(0, len(folds), AGGREGATE_SLOTS):
+            group = folds[start : start + AGGREGATE_SLOTS]
+            proof = group[0].checkpoint.fold
+            if len(group) > 1:
+                self._report(f"Aggregating the folds of {len(group)} rollups.", {"event": "aggregating"})
+                proofs = [each.checkpoint.fold for each in group]
+                proof = await run_in_thread(partial(self._circuits.aggregate, proofs))
+            await self._upload(ValidityProof(tuple(each.segments for each in group), proof), group)
+        return bool(folds)
+
+    async def _fetch_backlog(self, rollup: Rollup) -> Backlog:
+        response = await self._client.request(methods.GET_BACKLOG, BacklogParams(rollup.name))
+        try:
+            return response.to_backlog()
+        except ValueError as error:
+            raise DecodeError("$.payments", str(error)) from None
+
+    async def _fold(self, rollup: Rollup) -> Folded | None:
+        backlog = await self._fetch_backlog(rollup)
+        if not backlog.payments:
+            return None
+        ledger = self._ledgers.get(rollup.id)
+        if ledger is None or ledger.state != backlog.record.proven:
+            ledger = self._ledgers[rollup.id] = await self._fetch_ledger(rollup, backlog)
+        path, checkpoint = self._directory / f"{rollup.name}.fold", None
+        with suppress(FileNotFoundError, DecodeError):
+            checkpoint = decode(path.read_bytes(), Checkpoint, "checkpoint")
+
+        def save(latest: Checkpoint) -> None:
+            Disk().replace(path, encode(latest))
+            fields = {"event": "folded", "rollup": rollup.name, "steps": latest.end_step, "of": backlog.end_step}
+            self._report(f"{rollup.name}: {latest.end_step:,} of {backlog.end_step:,} steps are folded.", fields)
+
+        count = len(backlog.payments)
+        fields = {"event": "proving", "rollup": rollup.name, "steps": count}
+        self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
+        return await run_in_thread(partial(fold_backlog, self._circuits, rollup, backlog, ledger, checkpoint, save))
+
+    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger:
+        """Return the proven state from the first executor that has it."""
+        if backlog.first_segment == 0:
+            return make_ledger(rollup, backlog, ())
+        problems = []
+        for url in self._executors:
+            try:
+                async with Endpoint(url) as executor:
+                    return make_ledger(rollup, backlog, await _fetch_balances(executor, rollup, backlog))
+            except (ClientError, DecodeError, VerificationError) as error:
+                problems.append(f"{url}: {error}")
+        raise ClientError(f"no node has the proven balances of {rollup.name} ({'; '.join(problems)}); pass --executor")
+
+    async def _upload(self, proof: ValidityProof, folds: Sequence[Folded]) -> None:
+        """Return once validators have accepted the proof, or one that makes it unnecessary."""
+        client, payer = self._client, self._payer
+        for leg in make_upload_legs(proof, payer.address):
+            receipt = await client.transact(BundleBuilder(client.genesis).add_legs([leg]), payer)
+            if receipt.reason in ("UPLOAD_STALE", "UPLOAD_QUEUED"):
+                self._report("Another proof came first.", {"event": "stale"})
+                return
+            if receipt.status is not Status.COMMIT:
+                deposit = client.genesis.parameters.upload_deposit
+                remedy = f"the account needs a fee balance of {deposit:,} besides the fees, and no other uploads"
+                raise LocalError(f"the upload aborted with {receipt.reason}; {remedy}", check="prover.upload")
+        queued = methods.StateParams(SYSTEM_NAME, make_upload_key(payer.address))
+        while (await client.request(methods.GET_STATE, queued)).value is not None:  # noqa: ASYNC110
+            await trio.sleep(POLL_SECONDS)
+        rollups = [client.genesis.get_rollup(each.rollup) for each in proof.rollups]
+        finals = [(await self._fetch_backlog(rollup)).first_segment for rollup in rollups]
+        if finals == [each.segments.end_segment for each in folds]:
+            names = [rollup.name for rollup in rollups]
+            starts = [each.first_segment for each in proof.rollups]
+            fields = {"event": "accepted", "rollups": names, "first_segments": starts, "bytes": len(proof.proof)}
+            self._report(f"Validators accepted one proof of {len(proof.proof):,} bytes for {', '.join(names)}.", fields)
+        elif finals == [each.previous_segment for each in folds]:
+            remedy = "use the same version of this program as the validators"
+            raise VerificationError(
+                f"validators refused the proof and kept its deposit; {remedy}", check="prover.refused"
+            )
+
+
+async def _fetch_balances(executor: Endpoint, rollup: Rollup, backlog: Backlog) -> list[tuple[str, int]]:
+    balances: list[tuple[str, int]] = []
+    # The list can name each key twice, and the limit stops a node that never sends a last page.
+    start, limit = 0, 2 * backlog.record.proven.size
+    while len(balances) <= limit:
+        page = await executor.request(methods.GET_PROVEN_BALANCES, ProvenBalancesParams(rollup.name, start))
+        if page.proven_steps != backlog.record.proven_steps:
+            raise ClientError(f"it has {page.proven_steps} final steps instead of {backlog.record.proven_steps}")
+        balances += [(each.key, each.amount) for each in page.balances]
+        if page.next is None or not page.balances:
+            break
+        start = page.next
+    return balances

@@ -1,0 +1,50 @@
+"""Handlers that give a prover the steps and balances of a validity rollup (Z9)."""
+
+from __future__ import annotations
+
+from sequencer.api import methods
+from sequencer.api.encoding import Amount
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.transactions import read_rollup
+from sequencer.api.validity import (
+    MAX_BALANCES_PER_QUERY,
+    BacklogParams,
+    BacklogResponse,
+    BalanceInfo,
+    ProvenBalancesParams,
+    ProvenBalancesResponse,
+)
+from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.protocol.chain.genesis import Rollup, Security
+from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.security.payments import read_backlog, read_validity
+from sequencer.vm.steps.payments import count_balances, iterate_balances
+
+
+@handles(methods.GET_BACKLOG)
+async def get_backlog(call: CallContext, params: BacklogParams) -> BacklogResponse:
+    """Return what the next proof should cover, from the latest system state."""
+    rollup = _read_validity_rollup(call, params.rollup)
+    return BacklogResponse.from_backlog(read_backlog(call.backend.get_executed_state().get_system_value, rollup.id))
+
+
+@handles(methods.GET_PROVEN_BALANCES)
+async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -> ProvenBalancesResponse:
+    """Return a page of the balances that this executor had after the last final step."""
+    rollup = _read_validity_rollup(call, params.rollup)
+    executed = call.backend.get_executed_state(rollup.id)
+    if (state := executed.find_final_state(rollup.id)) is None:
+        message = "this executor has not run all the steps that await a proof; retry, or ask another executor"
+        raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "pruned"})
+    start, count = params.start or 0, count_balances(rollup, state)
+    end = min(start + MAX_BALANCES_PER_QUERY, count)
+    balances = (BalanceInfo(key, Amount(amount)) for key, amount in iterate_balances(rollup, state, range(start, end)))
+    proven_steps = read_validity(executed.get_system_value, rollup.id).proven_steps
+    return ProvenBalancesResponse(proven_steps, tuple(balances), end if end < count else None)
+
+
+def _read_validity_rollup(call: CallContext, name: str) -> Rollup:
+    rollup = call.backend.genesis.get_rollup(read_rollup(name, call.backend.genesis))
+    if rollup.security is not Security.VALIDITY:
+        raise DecodeError("$.rollup", "must name a validity rollup")
+    return rollup

@@ -1,0 +1,113 @@
+"""The records of validity rollups in the system state (Z3, Z6).
+
+proven/<rollup>           a `ValidityRecord`
+payment/<rollup>/<step>   a `PaymentRecord` for each step that is not final
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Annotated, NamedTuple, TypeAlias
+
+from msgspec import Meta
+
+from sequencer.protocol.codec import U64, WireStruct, decode
+from sequencer.protocol.primitives import Digest, RollupId, StateValue
+from sequencer.protocol.security.records import SystemReader, read_progress, read_segment
+from sequencer.protocol.validity.state import ProvenState, make_domain
+from sequencer.protocol.validity.step import KEY_BYTES, Payment
+
+MAX_BACKLOG_STEPS = 512
+"""A backlog ends with the segment that reaches this many steps. A proof of it takes a few minutes."""
+
+_EncodedKey: TypeAlias = Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
+
+
+class ValidityRecord(WireStruct, frozen=True):
+    """What validators know about a validity rollup in place of its balances."""
+
+    domain: Digest
+    genesis_digest: Digest
+    """The digest of the state before the first step."""
+    proven: ProvenState
+    """The state after the last final step."""
+    proven_steps: U64
+    step_chain: Digest
+    """The chain over all steps, including those that are not final."""
+    steps: U64
+
+    @classmethod
+    def from_genesis(
+        cls, chain_id: Digest, rollup: RollupId, entries: Iterable[tuple[str, StateValue]]
+    ) -> ValidityRecord:
+        domain, state = make_domain(chain_id, rollup), ProvenState.from_genesis(entries)
+        return cls(domain, state.compute_digest(domain), state, 0, state.step_chain, 0)
+
+
+class PaymentRecord(WireStruct, frozen=True):
+    """A step that awaits its proof. The keys are big-endian."""
+
+    item_id: Digest
+    payer: _EncodedKey
+    recipient: _EncodedKey
+    amount: U64
+    step_chain: Digest
+    """The chain after this step."""
+
+
+class Backlog(NamedTuple):
+    """The oldest closed segments of a validity rollup that are not final."""
+
+    record: ValidityRecord
+    first_segment: int
+    end_segment: int
+    payments: tuple[Payment, ...]
+    """The steps from `first_segment` up to but excluding `end_segment`."""
+
+    @property
+    def end_step(self) -> int:
+        """The number of final steps once a proof covers this backlog."""
+        return self.record.proven_steps + len(self.payments)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether further segments would not join this backlog."""
+        return len(self.payments) >= MAX_BACKLOG_STEPS
+
+
+def make_proven_key(rollup: RollupId) -> str:
+    """Return the key of a rollup's `ValidityRecord`."""
+    return f"proven/{rollup}"
+
+
+def make_payment_key(rollup: RollupId, step: int) -> str:
+    """Return the key of a `PaymentRecord`."""
+    return f"payment/{rollup}/{step}"
+
+
+def read_validity(read: SystemReader, rollup: RollupId) -> ValidityRecord:
+    """Return the record of a validity rollup, which exists from the genesis on."""
+    value = read(make_proven_key(rollup))
+    assert isinstance(value, bytes)
+    return decode(value, ValidityRecord, "proven")
+
+
+def read_payment(read: SystemReader, rollup: RollupId, step: int) -> PaymentRecord:
+    """Return a step that has committed and is not final."""
+    value = read(make_payment_key(rollup, step))
+    assert isinstance(value, bytes)
+    return decode(value, PaymentRecord, "payment")
+
+
+def read_backlog(read: SystemReader, rollup: RollupId) -> Backlog:
+    """Return what the next proof of a validity rollup should cover."""
+    progress, payments = read_progress(read, rollup), list[Payment]()
+    end = progress.final
+    while end < progress.closed and len(payments) < MAX_BACKLOG_STEPS:
+        segment = read_segment(read, rollup, end)
+        assert segment is not None
+        for step in segment.steps:
+            each = read_payment(read, rollup, step)
+            payments.append(Payment(step, int.from_bytes(each.payer), int.from_bytes(each.recipient), each.amount))
+        end += 1
+    return Backlog(read_validity(read, rollup), progress.final, end, tuple(payments))

@@ -1,0 +1,136 @@
+"""The prover's service against a real RPC server, with proofs that are only their public inputs (Z9)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+import trio
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.prover.service import ProverService
+from sequencer.node.rpc.methods import validity as handlers
+from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, GenesisExecutor, RollupKind, Security
+from sequencer.protocol.errors import LocalError, VerificationError
+from sequencer.protocol.ethereum import native
+from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.sdk import Account, Client
+from sequencer.sdk.errors import ClientError
+from tests.integration.rpc.conftest import RunningServer, serve
+from tests.support.core.validity import TransparentCircuits
+from tests.support.errors import raises
+from tests.support.rpc_backend import InMemoryBackend, make_genesis, make_signer, make_transfer
+
+PAYER = Account(sha256(b"bob").digest())
+
+
+class Executor(InMemoryBackend):
+    """Executes the validity rollups alpha and beta, and orders each submission at once."""
+
+    def __init__(self) -> None:
+        genesis = make_genesis()
+        rollups = tuple(
+            replace(
+                each,
+                kind=RollupKind.EXTERNAL,
+                executors=(GenesisExecutor(each.name, make_signer(each.name).public_key),),
+                gas_per_second=MAX_GAS_PER_SECOND,
+                security=Security.VALIDITY,
+            )
+            for each in genesis.rollups[:2]
+        )
+        super().__init__(
+            replace(genesis, rollups=rollups, parameters=replace(genesis.parameters, upload_deposit=10**6))
+        )
+        self.engine = ExecutionEngine(self.genesis, frozenset({1, 2}))
+        self._sequence = 0
+
+    async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        results = await super().submit_items(items)
+        self.advance()
+        return results
+
+    async def pay(self, count: int, rollup: int = 1) -> None:
+        """Commit some steps, and close their segment."""
+        sequences = range(self._sequence, self._sequence + count)
+        await self.submit_items([make_transfer(self.genesis, each, rollup=rollup).item_bytes for each in sequences])
+        self._sequence += count
+        for _ in range(6):
+            self.advance()
+
+
+@dataclass
+class Network:
+    node: Executor
+    server: RunningServer
+    client: Client
+    circuits: TransparentCircuits
+    events: list[dict[str, object]] = field(default_factory=list)
+
+    async def prove(self, directory: Path, executors: Sequence[str] | None = None) -> dict[str, int]:
+        """Run a new prover until all steps are final."""
+        urls, rollups = [self.server.url] if executors is None else executors, self.node.genesis.rollups
+        service = ProverService(self.client, urls, PAYER, rollups, self.circuits, directory, self._report)
+        return await service.prove_committed()
+
+    def _report(self, _: str, fields: dict[str, object]) -> None:
+        self.events.append(fields)
+
+    def list_starts(self) -> list[object]:
+        return [each["first_segments"] for each in self.events if each["event"] == "accepted"]
+
+
+@pytest.fixture
+async def network(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Network]:
+    server = await serve(nursery, node := Executor())
+    async with Client(server.url, node.genesis, max_age_seconds=float("inf")) as client:
+        await client.fetch_genesis()
+        yield Network(node, server, client, TransparentCircuits(monkeypatch))
+
+
+async def test_Z9_prover_that_crashes_repeats_no_saved_batch(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await network.node.pay(70)
+    await network.node.pay(1, rollup=2)
+    prove_batch = network.circuits.prove_batch
+
+    def crash_in_the_second_batch(inputs: bytes) -> bytes:
+        if network.circuits.batches == 1:
+            raise LocalError("crashed", check="prover.exited")
+        return prove_batch(inputs)
+
+    with monkeypatch.context() as patch, raises(LocalError, "prover.exited"):
+        patch.setattr(network.circuits, "prove_batch", crash_in_the_second_batch)
+        await network.prove(tmp_path)
+    assert await network.prove(tmp_path) == {"alpha": 70, "beta": 1}
+    assert (network.circuits.batches, network.list_starts()) == (3, [[0, 0]])
+
+
+async def test_Z9_new_prover_resumes_from_the_first_executor_that_has_the_balances(
+    network: Network, tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(handlers, "MAX_BALANCES_PER_QUERY", 1)
+    await network.node.pay(2)
+    await network.prove(tmp_path / "first")
+    await network.node.pay(3)
+    behind = await serve(nursery, Executor())
+    with pytest.raises(ClientError):
+        await network.prove(tmp_path / "second", [behind.url])
+    assert await network.prove(tmp_path / "second", [behind.url, network.server.url]) == {"alpha": 5, "beta": 0}
+    assert network.list_starts() == [[0], [1]]
+    await network.server.result("seq_getProvenBalances", {"rollup": "alpha"})  # This checks the OpenRPC schemas.
+    await network.node.pay(1)
+    await network.server.result("seq_getBacklog", {"rollup": "alpha"})
+
+
+async def test_Z9_prover_stops_once_validators_refuse_a_proof(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(native.extension, "verify_proof", lambda *_: None)
+    await network.node.pay(1)
+    with raises(VerificationError, "prover.refused"):
+        await network.prove(tmp_path)

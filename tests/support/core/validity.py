@@ -1,0 +1,137 @@
+"""A log with the validity rollups delta and epsilon, a validator and an executor of both."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pytest
+
+from sequencer.node.prover.folding import Checkpoint, Folded, fold_backlog, make_ledger
+from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis, Security
+from sequencer.protocol.ethereum import native
+from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.security.payments import Backlog, read_backlog
+from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.validity.keys import FOLD_KEY_DIGEST
+from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.proofs import fill_slots
+from sequencer.vm.steps.payments import count_balances, iterate_balances
+from tests.support.core.execution import ALICE, CAROL, make_leg
+from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item
+
+DEPOSIT = 10**6
+VALIDITY_GENESIS = replace(
+    EXTERNAL_GENESIS,
+    rollups=tuple(
+        replace(each, security=Security.VALIDITY, gas_per_second=MAX_GAS_PER_SECOND) if each.executors else each
+        for each in EXTERNAL_GENESIS.rollups
+    ),
+    parameters=replace(EXTERNAL_GENESIS.parameters, upload_deposit=DEPOSIT),
+)
+
+
+class TransparentCircuits:
+    """Makes proofs that are only their public inputs, for tests of the rules around proofs.
+
+    The library's verifier is replaced by one that accepts exactly the proofs which this object has made.
+    """
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.batches = 0
+        self._made: set[bytes] = set()
+        monkeypatch.setattr(native.extension, "verify_proof", lambda _, proof: proof if proof in self._made else None)
+
+    def prove_batch(self, inputs: bytes) -> bytes:
+        self.batches += 1
+        return inputs[:64]
+
+    def fold(self, batch: bytes, previous: bytes | None) -> bytes:
+        assert previous is None or previous[32:64] == batch[:32]
+        self._made.add(proof := (previous or batch)[:32] + batch[32:] + FOLD_KEY_DIGEST)
+        return proof
+
+    def aggregate(self, folds: Sequence[bytes]) -> bytes:
+        self._made.add(proof := b"".join(fold[:64] for fold in fill_slots(folds)))
+        return proof
+
+
+def pay(name: str, *arguments: Argument, signer: Address = ALICE, rollup: RollupId = DELTA) -> Leg:
+    return make_leg(rollup, Operation(name, arguments), signer=signer)
+
+
+class ValidityLog:
+    """Builds the log, and checks that both nodes get the same results."""
+
+    def __init__(self, genesis: Genesis = VALIDITY_GENESIS) -> None:
+        self.genesis = genesis
+        self.validator = ExternalHarness(genesis)
+        self.executor = ExternalHarness(genesis, runs=frozenset({DELTA, EPSILON}))
+
+    def bundle(self, *legs: Leg, within: int = 0, payer: Address = ALICE) -> Bundle:
+        """Return a bundle that passes the stateless checks. By default it is an escape."""
+        bundle = self.validator.bundle(*legs, within=within, payer=payer)
+        _, checked = self.validator.check(bundle)
+        assert isinstance(checked, SignedBundle), checked
+        return bundle
+
+    def run(self, *items: Item, step_ms: int = 40) -> list[str]:
+        """Execute one block, and return the reason or else the status of each item."""
+        checked = [self.validator.make_item(item) for item in items]
+        block, other = (node.execute_items(checked, step_ms=step_ms) for node in (self.validator, self.executor))
+        assert block.commitment == other.commitment
+        return [result.reason or result.status.name for result in block.results]
+
+    def escape(self, *legs: Leg) -> None:
+        """Commit each leg as a step, and close the segments."""
+        assert set(self.run(*map(self.bundle, legs))) <= {"COMMIT"}
+        self.run(step_ms=1_000)
+
+    def restart(self) -> None:
+        self.validator.restart()
+        self.executor.restart()
+
+    def get_backlog(self, rollup: RollupId = DELTA) -> Backlog:
+        return read_backlog(self.validator.engine.get_system_value, rollup)
+
+    def make_ledger(self, rollup: RollupId = DELTA) -> Ledger:
+        """Return the proven state as a new prover gets it from the executor."""
+        definition, state = self.genesis.get_rollup(rollup), self.executor.engine.find_final_state(rollup)
+        assert state is not None
+        balances = iterate_balances(definition, state, range(count_balances(definition, state)))
+        return make_ledger(definition, self.get_backlog(rollup), balances)
+
+    def fold(
+        self, circuits: TransparentCircuits, rollup: RollupId = DELTA, previous: Checkpoint | None = None
+    ) -> Folded:
+        arguments = self.genesis.get_rollup(rollup), self.get_backlog(rollup), self.make_ledger(rollup)
+        return fold_backlog(circuits, *arguments, previous, lambda _: None)
+
+    def make_upload(self, proof: ValidityProof | Folded, payer: Address = CAROL) -> list[Bundle]:
+        if isinstance(proof, Folded):
+            proof = ValidityProof((proof.segments,), proof.checkpoint.fold)
+        return [self.bundle(leg, payer=payer) for leg in make_upload_legs(proof, payer)]
+
+    def upload(self, proof: ValidityProof | Folded) -> str:
+        """Order a proof, and return `accepted`, `refused` or why its last part aborted. Check the deposit."""
+        engine = self.validator.engine
+        balance, before = engine.get_fee_balance(CAROL), [self.get_backlog(each).record for each in (DELTA, EPSILON)]
+        result = self.run(*self.make_upload(proof))[-1]
+        has_advanced = before != [self.get_backlog(each).record for each in (DELTA, EPSILON)]
+        if result == "COMMIT":
+            result = "accepted" if has_advanced else "refused"
+        assert has_advanced == (result == "accepted")
+        assert (balance - engine.get_fee_balance(CAROL) >= DEPOSIT) == (result in ("refused", "UPLOAD_MALFORMED"))
+        return result
+
+    def deliver(self) -> list[int]:
+        """Order the deliveries of all released exports, and return their amounts."""
+        outboxes = self.validator.engine.outboxes
+        proven = (
+            outboxes.prove_message(source, each) for source, ids in outboxes.get_undelivered().items() for each in ids
+        )
+        deliveries = [each for each in proven if each is not None]
+        assert set(self.run(*deliveries)) <= {"COMMIT"}
+        return [each.message.amount for each in deliveries]
