@@ -31,6 +31,8 @@ from sequencer.sdk.transport import Endpoint
 
 POLL_SECONDS = 0.25
 RETRY_SECONDS = 5.0
+BALANCE_ATTEMPTS = 20
+"""How often the executors are asked, one poll apart. They may not have executed the latest proof yet."""
 
 Report = Callable[[str, dict[str, object]], None]
 """Takes a sentence about the prover's progress, and the same facts as fields."""
@@ -125,7 +127,9 @@ class ProverService:
             return None
         ledger = self._ledgers.get(rollup.id)
         if ledger is None or ledger.state != backlog.record.proven:
-            ledger = self._ledgers[rollup.id] = await self._fetch_ledger(rollup, backlog)
+            if (ledger := await self._fetch_ledger(rollup, backlog)) is None:
+                return None
+            self._ledgers[rollup.id] = ledger
         path, checkpoint = self._directory / f"{rollup.name}.fold", None
         with suppress(FileNotFoundError, DecodeError):
             checkpoint = decode(path.read_bytes(), Checkpoint, "checkpoint")
@@ -140,18 +144,23 @@ class ProverService:
         self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
         return await run_in_thread(partial(fold_backlog, self._circuits, rollup, backlog, ledger, checkpoint, save))
 
-    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger:
-        """Return the proven state from the first executor that has it."""
+    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger | None:
+        """Return the proven state from the first executor that has it, or None if another proof has replaced it."""
         if backlog.first_segment == 0:
             return make_ledger(rollup, backlog, ())
-        problems = []
-        for url in self._executors:
-            try:
-                async with Endpoint(url) as executor:
-                    return make_ledger(rollup, backlog, await _fetch_balances(executor, rollup, backlog))
-            except (ClientError, DecodeError, VerificationError) as error:
-                problems.append(f"{url}: {error}")
-        raise ClientError(f"no node has the proven balances of {rollup.name} ({'; '.join(problems)}); pass --executor")
+        problems = {}
+        for _ in range(BALANCE_ATTEMPTS):
+            for url in self._executors:
+                try:
+                    async with Endpoint(url) as executor:
+                        return make_ledger(rollup, backlog, await _fetch_balances(executor, rollup, backlog))
+                except (ClientError, DecodeError, VerificationError) as error:
+                    problems[url] = f"{url}: {error}"
+            if (await self._fetch_backlog(rollup)).first_segment != backlog.first_segment:
+                return None
+            await trio.sleep(POLL_SECONDS)
+        causes = "; ".join(problems.values())
+        raise ClientError(f"no node has the proven balances of {rollup.name} ({causes}); pass --executor")
 
     async def _upload(self, proof: ValidityProof, folds: Sequence[Folded]) -> None:
         """Return once validators have accepted the proof, or one that makes it unnecessary."""

@@ -38,6 +38,7 @@ def run(directory: Path, script: str) -> None:
 def test_installed_tool_runs_an_example_and_the_vectors(tmp_path: Path) -> None:
     run(tmp_path, AS_TOOL + "bin/sequencer conformance --rule L1")
     assert LOAD_ERROR or list(tmp_path.glob("tools/*/lib/*/site-packages/_sequencer_evm.abi3.so"))
+    assert list(tmp_path.glob("tools/*/lib/*/site-packages/sequencer/node/prover/crate/src/main.rs"))
     with Devnet(validators=1) as devnet:
         run(tmp_path, f"bin/sequencer example swap --rpc {devnet.ready['validators'][0]['rpc']}")
 

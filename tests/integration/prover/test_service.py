@@ -114,6 +114,7 @@ async def test_Z9_new_prover_resumes_from_the_first_executor_that_has_the_balanc
     network: Network, tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(handlers, "MAX_BALANCES_PER_QUERY", 1)
+    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
     await network.node.pay(2)
     await network.prove(tmp_path / "first")
     await network.node.pay(3)
