@@ -12,6 +12,7 @@ from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.steps import Step, StepResult
 from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
+from sequencer.protocol.security.records import SystemReader, read_assertion
 from sequencer.protocol.security.uploads import Challenge
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.steps import StepVM, make_witness
@@ -71,17 +72,17 @@ class StepLog:
             else:
                 self.discard(assertion.segment + 1)
 
-    def on_dropped(self, segment: int) -> None:
-        """Note that a challenge has removed the assertions from this segment on."""
-        if self.fraud is not None and self.fraud.segment >= segment:
-            self.fraud = None
+    def check_fraud_stands(self, read: SystemReader) -> None:
+        """Forget `fraud` if it is final or dropped. That may have happened in a block that state sync has skipped."""
+        if self.fraud is not None:
+            record = read_assertion(read, self.fraud.rollup, self.fraud.segment)
+            if record is None or record.digest != self.fraud.digest:
+                self.fraud = None
 
     def discard(self, end: int) -> None:
         """Forget the segments below `end`, which this executor can no longer assert or challenge."""
         while self.segments and (oldest := next(iter(self.segments))) < end:
             del self.segments[oldest]
-        if self.fraud is not None and self.fraud.segment < end:
-            self.fraud = None
 
     def rewind(self, state: StateTree, segment: int, index: int = 0) -> StateTree:
         """Return the state before a step of a segment, given a later one. The log must have all steps in between."""

@@ -146,6 +146,7 @@ class Supervisor:
                 yield
             segments.close_if_due(context)
             if rollup in self._logs:
+                self._logs[rollup].check_fraud_stands(context.system.get)
                 self._logs[rollup].discard(context.progress.final)
 
     def _verify_next(self) -> Sliced[None]:
@@ -171,8 +172,6 @@ class Supervisor:
         assert isinstance(vm, StepVM)
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
         self._uploads.settle(account, is_refunded=is_fraud)
-        if is_fraud and rollup in self._logs:
-            self._logs[rollup].on_dropped(challenge.assertion.segment)
 
 
 def _count_challenges(context: RollupContext, change: int) -> None:

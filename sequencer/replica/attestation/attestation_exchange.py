@@ -130,7 +130,7 @@ class AttestationExchange:
         """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
-        bundles it sees as pending have probably been decided.
+        bundles it sees as pending have probably been decided. It still challenges, because liars can make it lag (W13).
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
         if self._attester is not None and lag <= self._genesis.parameters.max_delivery_lag:
@@ -138,8 +138,9 @@ class AttestationExchange:
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
                 self._pool.on_votes(votes)
                 effects.extend(pack_votes(votes))
-            if self._attester.watcher is not None and self._identity is not None and self._identity.is_watching:
-                effects.extend(self._attester.watcher.poll(self._engine.height))
+        watcher = None if self._attester is None else self._attester.watcher
+        if watcher is not None and self._identity is not None and self._identity.is_watching:
+            effects.extend(watcher.poll(self._engine.height + lag))
         if self.client is not None and (call := self.client.poll()) is not None:
             effects.append(CallExecutionClient(call))
         candidates = self._pool.drain_new_candidates()

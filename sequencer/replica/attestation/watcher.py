@@ -10,6 +10,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.security.assertions import check_assertion, may_assert
 from sequencer.execution.security.context import RollupContext
 from sequencer.execution.security.step_log import StepLog
+from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.attestation import Assertion
@@ -26,8 +27,10 @@ from sequencer.vm.steps import StepVM
 ASSERTION_HEIGHTS = 4
 """An assertion that has not reached the log is signed anew at multiples of this height, as all executors do."""
 RESEND_HEIGHTS = 8
-VALID_HEIGHTS = 128
-"""The parts of an upload expire after this many blocks, and are then signed anew."""
+RESERVED_CHALLENGES = 8
+"""A watcher pays for assertions only while it keeps the fees of this many challenges. Anybody can make assertions due
+by sending escapes, and liars can make a challenge stale by challenging themselves first.
+"""
 CHANNEL = 0
 """A full system state still lets an account open this channel (A28)."""
 
@@ -63,13 +66,15 @@ class Watcher:
         log, context = engine.get_step_log(self._rollup), engine.make_security_context(self._rollup)
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
-        if self._can_upload(engine):
+        fallback = assertion if assertion is not None and may_assert(context, self._account) else None
+        self._shortfall = self._find_shortfall(engine, is_asserting=fallback is not None)
+        if self._has_upload_ended(engine) and self._shortfall is None:
             if log.fraud is not None:
                 vm = engine.create_vms()[self._rollup]
                 assert isinstance(vm, StepVM)
                 self._upload(engine, log.make_challenge(vm, engine.get_state(self._rollup)))
-            elif assertion is not None and may_assert(context, self._account):
-                self._upload(engine, AccountAssertion(assertion))
+            elif fallback is not None:
+                self._upload(engine, AccountAssertion(fallback))
         return assertion if assertion is not None and self._is_due(assertion) else None
 
     def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
@@ -88,20 +93,25 @@ class Watcher:
             self._divergence = f"segment {assertion.segment} starts from a root that differs from this node's state"
         return None if assertion is None or check_assertion(context, assertion) else assertion
 
-    def _can_upload(self, engine: ExecutionEngine) -> bool:
-        """Return whether the previous upload has ended and the account can pay for any other."""
-        sequence, parameters = engine.get_sequence(self._account, CHANNEL), engine.genesis.parameters
-        unused = (each for each in self._parts if each.bundle.sequence >= sequence)
-        self._parts = [each for each in unused if each.bundle.valid_until > engine.height]
+    def _has_upload_ended(self, engine: ExecutionEngine) -> bool:
+        """Forget the parts that the log has admitted, and return whether another upload can start."""
+        sequence = engine.get_sequence(self._account, CHANNEL)
+        self._parts = [each for each in self._parts if each.bundle.sequence >= sequence]
         upload = read_upload(engine.get_system_value, self._account)
-        if self._parts or (upload is not None and upload.is_complete):
-            return False
-        needed = compute_max_upload_fee(parameters) + (0 if upload else parameters.upload_deposit)
-        self._shortfall = None
-        if engine.get_fee_balance(self._account) < needed:
-            remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
-            self._shortfall = f"this node could not pay for a challenge; {remedy}"
-        return self._shortfall is None
+        return not self._parts and (upload is None or not upload.is_complete)
+
+    def _find_shortfall(self, engine: ExecutionEngine, is_asserting: bool) -> str | None:
+        """Return what the account lacks for any challenge, or for an assertion and the reserved challenges."""
+        parameters, balance = engine.genesis.parameters, engine.get_fee_balance(self._account)
+        deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
+        fee, duty = compute_max_upload_fee(parameters), "a challenge"
+        needed = deposit + fee
+        if is_asserting and balance >= needed:
+            needed, duty = needed + RESERVED_CHALLENGES * fee, "an assertion"
+        if balance >= needed:
+            return None
+        remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
+        return f"this node could not pay for {duty}; {remedy}"
 
     def _is_due(self, assertion: Assertion) -> bool:
         if self._due_since[0] != assertion.segment:
@@ -110,14 +120,15 @@ class Watcher:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
     def _upload(self, engine: ExecutionEngine, content: UploadContent) -> None:
-        account, chain_id, last = self._account, engine.genesis.chain_id, engine.height + VALID_HEIGHTS
+        """Sign the parts. They never expire, because this node may be far behind the block that will order them."""
+        account, chain_id = self._account, engine.genesis.chain_id
         legs = enumerate(make_upload_legs(content, account), engine.get_sequence(account, CHANNEL))
-        bundles = [Bundle(chain_id, account, CHANNEL, sequence, 0, last, 0, (), (leg,)) for sequence, leg in legs]
+        bundles = [Bundle(chain_id, account, CHANNEL, sequence, 0, U64_MAX, 0, (), (leg,)) for sequence, leg in legs]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
         self._next_publication = 0
 
     def poll(self, height: Height) -> list[PublishItems]:
-        """Return the parts to gossip, each in a message of its own."""
+        """Return the parts to gossip, each in a message of its own. `height` is the network's, not the executed one."""
         if not self._parts or height < self._next_publication:
             return []
         self._next_publication = height + RESEND_HEIGHTS

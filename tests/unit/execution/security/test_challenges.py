@@ -11,19 +11,24 @@ from sequencer.execution.security import uploads
 from sequencer.execution.security.step_log import StepLog
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.protocol.codec import encode
+from sequencer.protocol.host.effects import PublishItems
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.attestation import (
     Assertion,
 )
 from sequencer.protocol.items.bundle import Leg, Operation
+from sequencer.protocol.items.secured_bundle import MAX_UPLOAD_BYTES
 from sequencer.protocol.items.steps import Applied, StepResult, Void
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.security.records import read_upload
 from sequencer.protocol.security.uploads import AccountAssertion, Challenge
 from sequencer.protocol.state.state_tree import iterate_changes
-from sequencer.replica.attestation.watcher import Watcher
+from sequencer.replica.attestation.attestation_exchange import AttestationExchange
+from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
+from sequencer.replica.relays.ranked_inclusion import RankedInclusion
 from sequencer.vm.steps import StepVM
-from tests.support.core.committee import TOKEN_SCHEME
+from tests.support.core.committee import TOKEN_SCHEME, VERIFY, at
 from tests.support.core.executors import ALPHA, GAMMA
 from tests.support.core.secured import (
     ACCUSER,
@@ -294,3 +299,57 @@ def test_W13_watcher_reports_a_lie_that_has_become_final() -> None:
     log.pass_window()
     watcher.on_executed(log.executor)
     assert watcher.problem == "a false assertion on segment 0 has become final"
+
+
+def test_W13_fallback_assertions_cannot_drain_what_the_watcher_needs_for_a_challenge() -> None:
+    """Anybody can make a watcher pay for an assertion, by sending an escape while the executors are silent."""
+    log, watcher, account = SecuredLog(), Watcher(GAMMA, SEATS[2]), SEATS[2].public_key
+    log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, 1, rollup=SYSTEM_NAMESPACE)))
+    payment = log.bundle(leg(SEATS[2], "pay", USER.public_key, 10**8, rollup=SYSTEM_NAMESPACE))
+    fee = log.run(payment)[0].fee
+    needed = DEPOSIT + compute_max_upload_fee(log.genesis.parameters)
+    excess = log.validator.get_fee_balance(account) - fee - needed - 100
+    log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, excess, rollup=SYSTEM_NAMESPACE)))
+    log.run(log.bundle(send(USER, 1)))
+    log.run(step_ms=WINDOW_MS)
+    run_watcher(log, watcher, 2)
+    assert f"could not pay for an assertion; fund 0x{account.hex()}" in (watcher.problem or "")
+    log.run(log.bundle(send(THIEF, 500)))
+    true = log.make_assertion()
+    log.attest(replace(true, results=(Applied(FALSE_ROOT),)))
+    run_watcher(log, watcher, 2)
+    assert log.list_slashed() == [0, 1]
+
+
+def test_W13_bound_on_the_fees_covers_the_largest_upload() -> None:
+    log, true = start(SecuredLog(make_secured_genesis(fee_per_byte=1, fee_per_work=250)))
+    log.attest(falsify(true, "root"))
+    largest = replace(log.make_challenge(), witness=(bytes(MAX_UPLOAD_BYTES - 2_000),))
+    fees = sum(each.fee for each in log.run(*log.make_upload(largest)))
+    assert MAX_UPLOAD_BYTES < fees <= compute_max_upload_fee(log.genesis.parameters)
+
+
+def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_its_peers() -> None:
+    """Liars can make a watcher lag, by filling the rollup with slow steps."""
+    log, true = start(SecuredLog(make_secured_genesis(challenge_heights=1_000)))
+    exchange = AttestationExchange(
+        VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor, RankedInclusion(None, 1, None)
+    )
+    log.attest(falsify(true, "root"))
+    published: list[bytes] = []
+    for lag in range(250, 50, -1):
+        exchange.on_executed(log.add(), ())
+        effects = exchange.poll(lag, at(10**6))
+        published += [item for each in effects if isinstance(each, PublishItems) for item in each.items]
+    assert [each.reason for each in log.run(*published)] == [""]
+    assert log.list_slashed() == [0, 1]
+
+
+def test_W13_lie_that_was_dropped_during_state_sync_does_not_hide_the_next_one() -> None:
+    log, true = start()
+    log.attest(false := falsify(true, "root"))
+    log.upload(log.make_challenge())
+    log.executor.get_step_log(GAMMA).fraud = false  # The executor has skipped the block with the challenge.
+    log.run()
+    assert log.upload(AccountAssertion(second := falsify(true, "hidden void")), SEATS[2]) == ""
+    assert log.make_challenge().assertion == second
