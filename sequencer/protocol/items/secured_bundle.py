@@ -17,6 +17,11 @@ from sequencer.protocol.primitives import MAX_VALUE_BYTES, RollupId
 
 STEP_GAS_PER_WORK = 32_000
 """A unit of work, or a KiB of a bundle, takes this much of a secured rollup's gas budget."""
+TRANSFER_GAS, LOADING_FACTOR, MAX_LOADING_GAS = 21_000, 5, 160_000
+"""The EVM charges little for loading code, so 50,000 gas can load a whole witness, which takes as long as 160,000 gas
+of the slowest code. The gas that a wrapper declares beyond a plain transfer's is therefore added five more times, up to
+that amount.
+"""
 PAYMENT_GAS = 1_000_000
 """A step on a validity rollup takes this much instead, because a prover needs about 0.3 CPU seconds for it (Z8)."""
 MAX_UPLOAD_BYTES = 640 << 10
@@ -34,9 +39,12 @@ def compute_budgeted_gas(bundle: Bundle, secured: Mapping[RollupId, Security]) -
     gas = bundle.declared_gas
     for rollup in bundle.rollups:
         if rollup in secured:
-            execution = gas.get(rollup) or STEP_GAS_PER_WORK * bundle.work
             if secured[rollup] is Security.VALIDITY:
                 execution = PAYMENT_GAS
+            elif declared := gas.get(rollup):
+                execution = declared + min(MAX_LOADING_GAS, LOADING_FACTOR * max(0, declared - TRANSFER_GAS))
+            else:
+                execution = STEP_GAS_PER_WORK * bundle.work
             gas = {**gas, rollup: execution + STEP_GAS_PER_WORK * (bundle.size >> 10)}
     return gas
 

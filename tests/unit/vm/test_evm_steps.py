@@ -22,6 +22,7 @@ from sequencer.protocol.ethereum.block import COINBASE, Header
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.items.steps import (
     L1_DESTINATION,
     MAX_WITNESS_BYTES,
@@ -305,3 +306,19 @@ def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> 
         assert result == (true_result if node in nodes else None)
         refused += result is None
     assert 1_000 < refused < 3_000
+
+
+def test_W4_cheapest_step_that_loads_a_whole_witness_takes_its_share_of_the_budget() -> None:
+    """It needs as much CPU time as 160,000 gas of the slowest code. Liars could otherwise outrun every watcher."""
+    large = {(0x1000 + number).to_bytes(20): Random(number).randbytes(24_000) for number in range(11)}
+    reader = b"".join(b"\x61" + address[-2:] + b"\x3b\x50" for address in large)  # PUSH2, EXTCODESIZE and POP
+    evm = CheckedEvm({**large, CONTRACT: reader}, accounts=5_000)
+
+    def get_budgeted_gas(step: Step) -> int:
+        assert step.bundle is not None
+        return compute_budgeted_gas(step.bundle, evm.genesis.item_rules.securities)[SECURED]
+
+    assert evm.get_reason(step := evm.make_call(CONTRACT, gas=50_000)) == "WITNESS_LIMIT@legs[0]"
+    assert get_budgeted_gas(step) > 160_000
+    assert get_budgeted_gas(evm.make_call(PAYEE, gas=21_000)) == 21_000
+    assert get_budgeted_gas(evm.make_call(CONTRACT, gas=1_000_000)) == 1_160_000
