@@ -47,10 +47,13 @@ from sequencer.protocol.items.evm_bundle import (
 )
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.steps import Step
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, StateValue
 from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.protocol.state.witness import PartialTree
+from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
@@ -178,6 +181,15 @@ class ExecutedState:
         if oldest is not None and len(log.segments.get(final, ())) < len(oldest.steps):
             return None
         return log.rewind(self.get_state(rollup), final)
+
+    def predict_void(self, rollup: RollupId, escape: Bundle) -> Sliced[LegFailure | None]:
+        """Return why an escape would be void as the next step of a rollup that this node executes (W9)."""
+        state = self.get_state(rollup)
+        vm = self._config.vm_factories[rollup](state)
+        assert isinstance(vm, StepVM)
+        step = Step(escape, None, self.height + 1, self.time_ms + 1)
+        result = yield from vm.function.run(PartialTree.from_tree(state), step)
+        return result if isinstance(result, LegFailure) else None
 
     def lacks_bond(self, rollup: RollupId, seat: int) -> bool:
         """Return whether the rollup is secured and ignores the signatures of this seat (W5)."""

@@ -232,7 +232,11 @@ class Bridge:
         except ResponseError as error:
             if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
                 raise
-            if not await self._is_known(item.id):
+            if self._get_rollup(rollup).is_secured:  # Only its executors know a transaction by its hash.
+                is_known = (report := await evm.find_report(item)) is not None and report.status not in DROPPED_STATUSES
+            else:
+                is_known = await self._is_known(item.id)
+            if not is_known:
                 refusal = RejectedError(error.code, error.message, error.data)
                 with self._reporting_pruned(item.id, journal, step) if is_resumed else nullcontext():
                     raise refusal from None

@@ -326,7 +326,7 @@ class EvmClient(AsyncResource):
         report = None
         with anyio.move_on_after(seconds):
             while True:
-                report = await self._find_report(item)
+                report = await self.find_report(item)
                 if report is not None and report.status in DROPPED_STATUSES:
                     raise DroppedError(item.id, report.status, report.reason)
                 if report is not None and report.status != "pending" and report.wrapper is not None:
@@ -344,7 +344,7 @@ class EvmClient(AsyncResource):
             state = f"its gateway reports it as {report.status}"
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
 
-    async def _find_report(self, item: SignedItem) -> BundleReport | None:
+    async def find_report(self, item: SignedItem) -> BundleReport | None:
         """Ask the executors about an item. A failed wrapper counts only if none knows a pending or committed one."""
         path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
         reports: list[BundleReport] = []

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
 
 import pytest
 import trio
 
 from examples.mixed import OTHER_KEY
+from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.state import witness
+from sequencer.sdk.bridge import Bridge
+from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
 from tests.support.node_cluster import NodeCluster
 from tests.support.tools import needs_engine
@@ -18,13 +27,19 @@ RECIPIENT = bytes([7]) * 20
 COUNT, SECONDS = 60, 120
 
 
+async def start_network(nursery: trio.Nursery, directory: Path, first: str = "safe-0") -> Client:
+    """Return a client that prefers the node `first`, and otherwise uses the executor."""
+    cluster = NodeCluster(directory, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
+    for name in ("safe-0", "val0"):
+        await cluster.start(name)
+    addresses = (cluster.nodes[name].addresses for name in dict.fromkeys((first, "safe-0")))
+    return Client([each.rpc for each in addresses if each is not None], cluster.nodes[first].home.genesis)
+
+
 async def test_W3_gateway_wraps_each_transaction_alone_and_the_endpoint_serves_its_block(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
-    for name in ("safe-0", "val0"):
-        await cluster.start(name)
-    async with EvmClient(cluster.nodes["safe-0"].client) as evm:
+    async with EvmClient(await start_network(nursery, tmp_path)) as evm:
         calls = [Call("safe", RECIPIENT, key=OTHER_KEY, value=1, gas=21_000, nonce=nonce) for nonce in range(COUNT)]
         items = [await evm.sign_transaction(call) for call in calls]
         for item in reversed(items):  # The last one to arrive makes all of them executable at once.
@@ -36,3 +51,26 @@ async def test_W3_gateway_wraps_each_transaction_alone_and_the_endpoint_serves_i
         assert await evm.request("safe", "eth_getBalance", RECIPIENT, "0x9") == "0x9"
         trace = await evm.request("safe", "debug_traceTransaction", items[9].id, {"tracer": "callTracer"})
         assert trace["gasUsed"] == receipts[9]["gasUsed"]
+
+
+async def test_W9_gateway_refuses_a_transaction_that_would_be_void(
+    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It would get no receipt, so its sender's wallet would wait for ever."""
+    monkeypatch.setattr(witness, "MAX_WITNESS_BYTES", 100)
+    async with EvmClient(await start_network(nursery, tmp_path)) as evm:
+        item = await evm.sign_transaction(Call("safe", RECIPIENT, key=OTHER_KEY, value=1, gas=21_000))
+        with pytest.raises(ResponseError, match=r"WITNESS_LIMIT.*split the work"):
+            await evm.submit(item)
+
+
+async def test_B6_withdrawal_that_has_run_can_be_resumed(nursery: trio.Nursery, tmp_path: Path) -> None:
+    """A transfer stands for the withdrawal, because a resumed one needs only its journal and no L1."""
+    async with EvmClient(await start_network(nursery, tmp_path, "val0")) as evm:
+        item = await evm.sign_transaction(Call("safe", RECIPIENT, key=OTHER_KEY, value=1, gas=21_000))
+        await evm.submit(item)
+        outcome, journal = await evm.wait(item, SECONDS), PaymentJournal()
+        step = f"withdraw/safe/{get_address(OTHER_KEY).hex()}/{RECIPIENT.hex()}/1"
+        journal.add(step, Signed(item.id, item.transactions[0].raw))
+        bridge = Bridge(evm.client, cast(SettlementContract, SimpleNamespace(journal=journal)))
+        assert await bridge.start_withdrawal(OTHER_KEY, "safe", RECIPIENT, 1) == outcome.height

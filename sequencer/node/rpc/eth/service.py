@@ -118,7 +118,8 @@ class EthereumService:
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
         node, limits = self._node, self._config.limits
-        gateway = self._gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source)
+        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source, self._slots)
+        self._gateway = gateway
         if role.client is None:
             chain = Chain(self._backend, node.genesis, rollup, limits, gateway)
             gateway.source = local = LocalSource(node, chain, self._slots)

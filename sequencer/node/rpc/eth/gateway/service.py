@@ -17,6 +17,7 @@ from sequencer.node.rpc.eth.gateway.index import WrapperIndex
 from sequencer.node.rpc.eth.gateway.payer import PLAIN_CHANNEL, Payer
 from sequencer.node.rpc.eth.gateway.simulation import SourceFinder
 from sequencer.node.rpc.eth.gateway.transactions import ENTRY_HEADER_BYTES, MAX_PAYLOAD_BYTES, Entry, TransactionPool
+from sequencer.node.rpc.eth.scheduling import ExecutionSlots, run_sliced
 from sequencer.node.rpc.eth.sources.interface import ExecutedSource
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
@@ -27,9 +28,11 @@ from sequencer.protocol.ethereum.transaction import (
     parse_transaction,
     recover_sender,
 )
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, check_transaction_rules, get_fork, make_plain_leg
 from sequencer.protocol.primitives import Digest
+from sequencer.vm.steps.function import INVALID_TRANSACTION
 
 MAX_PLAIN_WRAPPERS = 8
 """The undecided plain wrappers. Further transactions wait in the pool, such as while the gas budget is spent."""
@@ -50,10 +53,16 @@ class Gateway:
     """Set by the creator, because a source needs its pool."""
 
     def __init__(
-        self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, signer: Signer, find_source: SourceFinder
+        self,
+        node: RpcBackend,
+        backend: EvmBackend,
+        rollup: Rollup,
+        signer: Signer,
+        find_source: SourceFinder,
+        slots: ExecutionSlots,
     ) -> None:
         self.rollup = rollup
-        self._node = node
+        self._node, self._slots = node, slots
         self._payer = Payer(node, backend, rollup, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
@@ -96,11 +105,26 @@ class Gateway:
             raise make_error(f"transaction gas limit too high (cap: {MAX_WRAPPER_GAS}, tx: {transaction.gas})")
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)
-        self._payer.check_funds((make_plain_leg(self.rollup.id, [transaction], self._payer.address),), PLAIN_CHANNEL)
+        legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)
+        self._payer.check_funds(legs, PLAIN_CHANNEL)
+        if self.rollup.is_secured:
+            await self._check_step(self._payer.build(legs, PLAIN_CHANNEL))
         base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()
         return transaction.hash
+
+    async def _check_step(self, wrapper: Bundle) -> None:
+        """Refuse a transaction that would now be void (W9), because it would get no receipt and pay no gas.
+
+        The pool judges nonces and funds, so a transaction that waits for an earlier one is not checked.
+        """
+        async with self._slots.hold():
+            engine = self._node.get_executed_state(self.rollup.id)
+            failure = await run_sliced(engine.predict_void(self.rollup.id, wrapper))
+        if failure is not None and failure.code != INVALID_TRANSACTION:
+            problem = f"expected {failure.expected}, got {failure.actual}"
+            raise make_error(f"the transaction would be void with {failure.code}: {problem}")
 
     def find(self, digest: Digest) -> tuple[Digest | None, BundleStatus | None]:
         """Return the wrapper of a bundle or transaction, and a status if the wrapper's own is not the last word."""
