@@ -125,6 +125,7 @@ def withdraw(
     ] = None,
     to: Payee = None,
     collect: Annotated[bool, Option(help="With --no-collect, stop after the step on the rollup.")] = True,
+    escape: Annotated[bool, Option("--escape", help="Leave a secured rollup without its executors' verdict.")] = False,
     wait: Wait = 60,
     private_key: PrivateKey = None,
     passphrase_file: PassphraseFile = None,
@@ -160,7 +161,7 @@ def withdraw(
                 problem = f"0x{get_address(key).hex()} has no ether to collect with on the L1"
                 raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
-            height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount))
+            height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount), escape=escape)
             print_diagnostic(f"withdrawn at height {height}; `bridge withdraw --to 0x{payee.hex()}` resumes from here")
             if not collect:
                 return {"status": "pending", "height": height}

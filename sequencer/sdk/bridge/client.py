@@ -160,10 +160,13 @@ class Bridge:
         """Return the verified receipt of a deposit or a forced item, which runs once its L1 block is finalized."""
         return await self.client.wait_for_final(self.get_entry_id(record), seconds)
 
-    async def start_withdrawal(self, owner: Account | bytes, rollup: str, payee: bytes, gwei: int) -> Height:
+    async def start_withdrawal(
+        self, owner: Account | bytes, rollup: str, payee: bytes, gwei: int, *, escape: bool = False
+    ) -> Height:
         """Withdraw on a rollup, and return the height to pass to `wait_until_anchored` with the rollup (B6).
 
-        On an EVM rollup, `owner` is a secp256k1 private key.
+        On an EVM rollup, `owner` is a secp256k1 private key. With `escape`, a withdrawal from a secured rollup needs no
+        executor, and is void if the owner lacks the ether (W3). One from an EVM rollup is an escape anyway.
 
         Raises:
             L1Error: The contract is frozen, so the ether could not be collected.
@@ -173,6 +176,8 @@ class Bridge:
         if isinstance(owner, Account) == target.has_builtin_evm:
             needed = "a secp256k1 key" if target.has_builtin_evm else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
+        if escape and not target.is_secured:
+            raise LocalError(f"escape: needs a secured rollup, which {rollup} is not")
         journal, sender = self.journal, owner.address if isinstance(owner, Account) else get_address(owner)
         step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
         if not journal.get(step):
@@ -183,7 +188,7 @@ class Bridge:
                 )
         try:
             if isinstance(owner, Account):
-                receipt = await self._withdraw_asset(journal, step, owner, rollup, payee, gwei)
+                receipt = await self._withdraw_asset(journal, step, owner, rollup, payee, gwei, escape)
             else:
                 return await self._withdraw_from_evm(journal, step, owner, rollup, payee, gwei)
         except (RejectedError, DroppedError, RevertedError):
@@ -191,10 +196,11 @@ class Bridge:
             raise
         if receipt.status is not Status.COMMIT:
             journal.discard(step)
-        return _require_commit(receipt).decided_height
+        remedy = " If the executors are silent or wrong, send it again with `bridge withdraw --escape`."
+        return _require_commit(receipt, remedy if target.is_secured else "").decided_height
 
     async def _withdraw_asset(
-        self, journal: PaymentJournal, step: str, owner: Account, rollup: str, payee: bytes, gwei: int
+        self, journal: PaymentJournal, step: str, owner: Account, rollup: str, payee: bytes, gwei: int, escape: bool
     ) -> VerifiedReceipt:
         def decode(item: bytes) -> SignedBundle:
             signed = check_item(item, self.client.genesis.item_rules, verify_ed25519)
@@ -203,9 +209,9 @@ class Bridge:
 
         async def sign(account: AccountResponse) -> SignedBundle:
             builder = BundleBuilder(self.client.genesis).add_withdrawal(rollup, owner, payee, gwei)
-            signed = sign_bundle(
-                make_unique(builder.build(owner, account.pending_sequences[0], account.height)), [owner]
-            )
+            within = 0 if escape else None
+            bundle = builder.build(owner, account.pending_sequences[0], account.height, decide_within=within)
+            signed = sign_bundle(make_unique(bundle), [owner])
             journal.add(step, Signed(signed.id, signed.item_bytes))
             return signed
 
@@ -360,7 +366,7 @@ async def _pay_claims(
                 raise
 
 
-def _require_commit(receipt: VerifiedReceipt) -> VerifiedReceipt:
+def _require_commit(receipt: VerifiedReceipt, remedy: str = "") -> VerifiedReceipt:
     if receipt.status is not Status.COMMIT:
-        raise ClientError(f"transaction 0x{receipt.bundle_id.hex()} aborted: {explain_abort(receipt.reason)}")
+        raise ClientError(f"transaction 0x{receipt.bundle_id.hex()} aborted: {explain_abort(receipt.reason)}{remedy}")
     return receipt

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -15,6 +16,7 @@ from sequencer.protocol.state import witness
 from sequencer.sdk.bridge import Bridge
 from sequencer.sdk.bridge.contract import SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient
@@ -74,3 +76,13 @@ async def test_B6_withdrawal_that_has_run_can_be_resumed(nursery: trio.Nursery, 
         journal.add(step, Signed(item.id, item.transactions[0].raw))
         bridge = Bridge(evm.client, cast(SettlementContract, SimpleNamespace(journal=journal)))
         assert await bridge.start_withdrawal(OTHER_KEY, "safe", RECIPIENT, 1) == outcome.height
+
+
+async def test_W3_withdrawal_as_an_escape_needs_no_executor(nursery: trio.Nursery, tmp_path: Path) -> None:
+    rollups = "vault:transfer:executors=1:security=optimistic"
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=rollups, is_development=True)
+    await cluster.start("val0")
+    async with cluster.nodes["val0"].client as client:
+        owner, is_frozen = Account((await client.get_dev_accounts())[0].seed), AsyncMock(return_value=False)
+        bridge = Bridge(client, cast(SettlementContract, SimpleNamespace(journal=None, read=is_frozen)))
+        assert await bridge.start_withdrawal(owner, "vault", RECIPIENT, 10**9, escape=True) > 0
