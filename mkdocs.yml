@@ -114,6 +114,7 @@ nav:
       - specs/light-client.md
       - specs/staking.md
       - specs/atomicity.md
+      - specs/security.md
       - specs/solvency.md
       - specs/settlement.md
       - specs/l1-contract.md

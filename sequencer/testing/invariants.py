@@ -214,6 +214,6 @@ def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str
 
 
 def sum_fees(system: Mapping[str, str | int | bytes]) -> int:
-    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees and burned fees in the system state."""
-    prefixes = ("deposit", "staked", "held", "burned")
+    """Return the sum of fee balances (the `deposit/` keys), stakes, held fees, deposits and burned fees."""
+    prefixes = ("deposit", "staked", "held", "upload_deposits", "burned")
     return sum(int(value) for key, value in system.items() if key.split("/")[0] in prefixes)

@@ -328,7 +328,9 @@ class EvmNetwork:
             if one.call_group == other.call_group != 0:
                 self.rollups[one.id].call_group[other.chain_id] = self.rollups[other.id]
         self.budgets = {ENCRYPTED_BUDGET: self.parameters}
-        self.budgets |= {each.id: get_gas_parameters(each, genesis) for each in genesis.rollups if each.chain_id}
+        self.budgets |= {
+            each.id: get_gas_parameters(each, genesis) for each in genesis.rollups if each.chain_id or each.is_secured
+        }
         self.system = {f"gas/{key}/{name}": 0 for key in self.budgets for name in ("debt", "time")}
         self.quotas = Quotas(genesis)
 

@@ -1,14 +1,16 @@
-"""Four small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
+"""Five small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
 
 A *marker* is a storage slot that only one leg writes, so that the state shows whether that leg took effect.
 """
 
 import eth_abi.abi
+from eth_hash.auto import keccak
 
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
 from sequencer_spec.evm_execution import EvmRollup
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, SENT, SENT_DATA, TAKEN, Log, Message
+from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
 
 MARKER_CONTRACT = b"\xc0\xde" * 10
 MARKER_BYTES = 32
@@ -36,6 +38,12 @@ PROGRAMS = {
 
 The mailbox logs whatever its calldata says.
 """
+WITHDRAWAL_TOPIC = keccak(b"Withdrawal(address,address,uint256)")
+WITHDRAWAL_PROGRAM = bytes.fromhex(
+    "34 5f 52"  # mstore(0, callvalue())
+    f"5f 35 33 7f{WITHDRAWAL_TOPIC.hex()} 6020 5f a3"  # log3(0, 32, WITHDRAWAL_TOPIC, caller(), calldataload(0))
+)
+"""The code of `Withdrawals` on a secured rollup, where only the log matters (W9). Its calldata is the payee."""
 
 
 def encode_crossing(chain_id: int, data: bytes) -> bytes:
@@ -54,7 +62,7 @@ def encode_take(source_chain_id: int, message: Message) -> bytes:
 
 
 class ProgramRollup(EvmRollup):
-    """A rollup whose only code is `PROGRAMS`. Accounts can delegate to the marker contract, and markers are new."""
+    """A rollup whose only code is the above. Accounts can delegate to the marker contract, and markers are new."""
 
     def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
         if leg.to == CALLS_ADDRESS:
@@ -66,6 +74,12 @@ class ProgramRollup(EvmRollup):
                 return "HALT", gas
             self.logs.append(Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:]))
             return "", spent
+        if leg.to == WITHDRAWALS_ADDRESS:
+            if gas < 1_781:
+                return "HALT", gas
+            topics = WITHDRAWAL_TOPIC, bytes(12) + leg.sender, leg.data[:32].ljust(32, b"\0")
+            self.logs.append(Log(leg.to, topics, leg.value.to_bytes(32)))
+            return "", 1_781
         failure, spent = _run_marker_contract(leg.data, gas)
         if not failure:
             self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"

@@ -25,8 +25,9 @@ from sequencer_spec.types.encryption import compute_plaintext_marker, get_declar
 from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis
 from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
-from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, Digest, RollupId
+from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, MAX_VALUE_BYTES, Digest, RollupId
 from sequencer_spec.types.staking import Accusation, L1Offence, Offence, Registration
+from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES
 
 
 class RejectedError(Exception):
@@ -192,6 +193,9 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
     check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
+    if bundle.is_upload:
+        _check_part(bundle, genesis)
+        return
     if bundle.is_encrypted:
         _check_encrypted_bundle(bundle.legs[0], genesis.parameters.evm_max_item_gas)
     else:
@@ -201,6 +205,7 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     if any(leg.gas for leg in bundle.legs):
         _check_wrapper(bundle, genesis)
         if wrappers.get_valid_until(bundle) == 0:
+            _check_secured_legs(bundle, genesis)
             return
     if bundle.is_system:
         _check_system_item(bundle)
@@ -209,13 +214,41 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     check(all(leg.rollup in vms for leg in bundle.legs), Reason.UNKNOWN_ROLLUP)
     is_external = any(leg.rollup in external for leg in bundle.legs)
     is_timely = bundle.decide_within >= genesis.min_decide_within if is_external else bundle.decide_within == 0
-    check(is_timely, Reason.BAD_DECIDE_WITHIN)
+    may_escape = len(bundle.rollups) == 1 and bundle.rollups[0] in genesis.secured_rollups and not bundle.deps
+    check(is_timely or (may_escape and bundle.decide_within == 0), Reason.BAD_DECIDE_WITHIN)
     for index, leg in enumerate(bundle.legs):
         check(all(each.leg < index and not bundle.legs[each.leg].gas for each in leg.references), Reason.BAD_REFERENCE)
     _check_balance(bundle)
     check(not any(_flows_back(bundle, rollup) for rollup in external), Reason.BAD_REFERENCE)
     if is_external:
         check(all(leg.access is not None or leg.rollup in external for leg in bundle.legs), Reason.ACCESS_REQUIRED)
+    _check_secured_legs(bundle, genesis)
+
+
+def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:
+    """W3."""
+    secured = genesis.secured_rollups
+    for leg in bundle.legs:
+        check(leg.rollup not in secured or all(each.name != "burn" for each in leg.operations), Reason.NOT_FINAL)
+        sources = {bundle.legs[each.leg].rollup for each in leg.references} - {leg.rollup}
+        check(secured.isdisjoint(sources), Reason.NOT_FINAL)
+    if secured and any(leg.gas for leg in bundle.legs):
+        chain_ids = {genesis.get_rollup(rollup).chain_id for rollup in secured}
+        for _, rollup, _, messages in wrappers.list_transactions(bundle, genesis):
+            check(not any(rollup in secured or each.chain_id in chain_ids for _, each in messages), Reason.NOT_FINAL)
+        if wrappers.get_valid_until(bundle) == 0 and bundle.rollups[0] in secured:
+            check(len(bundle.legs[0].entries) == 1, Reason.MALFORMED)
+
+
+def _check_part(bundle: Bundle, genesis: Genesis) -> None:
+    """W8."""
+    _check_system_item(bundle)
+    check(genesis.secured_rollups, Reason.UNKNOWN_KIND)
+    size, offset = convert(bundle.legs[0].operations[0].arguments, tuple[U64, U64])
+    (part,) = convert(bundle.legs[0].entries, tuple[bytes])
+    check(size <= MAX_UPLOAD_BYTES, Reason.OVERSIZE)
+    end = offset + len(part)
+    check(end == size or (end < size and len(part) % MAX_VALUE_BYTES == 0), Reason.MALFORMED)
 
 
 def _check_system_item(bundle: Bundle) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from hashlib import sha256
 from typing import Annotated
 
 from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U16, Range, encode, is_ascending, require
@@ -17,6 +18,15 @@ def compute_state_root(state: Mapping[str, StateValue], depth: int = 0) -> Diges
     if _is_bucket(state, depth):
         return _hash_bucket(tuple(sorted(state.items())))
     return hash_tagged(Tag.STATE_NODE, *(compute_state_root(child, depth + 1) for child in _split(state, depth)))
+
+
+def list_preimages(state: Mapping[str, StateValue], depth: int = 0) -> list[bytes]:
+    """Return the hash input of each node of the subtree, starting with its root (W9)."""
+    if _is_bucket(state, depth):
+        return [Tag.STATE_BUCKET.value + encode(sorted(state.items()))] if state else []
+    children = [list_preimages(child, depth + 1) for child in _split(state, depth)]
+    digests = (sha256(nodes[0]).digest() if nodes else ZERO_DIGEST for nodes in children)
+    return [Tag.STATE_NODE.value + b"".join(digests), *(node for nodes in children for node in nodes)]
 
 
 def get_digit(key: str, depth: int) -> int:

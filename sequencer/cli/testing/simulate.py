@@ -55,6 +55,10 @@ def simulate(
         Literal["never", "mixed", "always"] | None,
         Option(help="Which seeds have EVM rollups (default mixed: about one seed in four)."),
     ] = None,
+    optimistic: Annotated[
+        Literal["never", "mixed", "always"] | None,
+        Option(help="Which seeds have an optimistic rollup with dishonest executors (default mixed: one in four)."),
+    ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
@@ -74,7 +78,9 @@ def simulate(
     Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. The first failing seed is
     minimized, and replay files are written to .sequencer/replays.
     """
-    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm)
+    network = NetworkFlags(
+        validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm, optimistic
+    )
     campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
@@ -110,6 +116,7 @@ class NetworkFlags:
     epochs: Literal["never", "mixed", "always"] | None
     encrypted: Literal["never", "mixed", "always"] | None
     evm: Literal["never", "mixed", "always"] | None
+    optimistic: Literal["never", "mixed", "always"] | None
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
@@ -145,6 +152,7 @@ class NetworkFlags:
             epochs=self.epochs or base.epochs,
             encrypted=self.encrypted or base.encrypted,
             evm=evm,
+            optimistic=self.optimistic or ("mixed" if defaults is None else defaults.optimistic),
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from sequencer.protocol.chain.genesis import DATA_VM, Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.primitives import Address, RollupId, Signature
@@ -39,6 +39,15 @@ NEWCOMER_COUNT = 2
 """The executors that join a run with external rollups and epochs."""
 
 
+def make_state(vm: str, accounts: Iterable[Address]) -> Iterator[tuple[str, int]]:
+    """Yield the initial balances and pools of a rollup with a built-in VM."""
+    if vm in ("transfer", "amm"):
+        for account in accounts:
+            yield from ((f"balance/{asset}/{account.hex()}", BALANCE) for asset in ASSETS)
+    if vm == "amm":
+        yield from ((f"pool/{'-'.join(sorted(ASSETS))}/{asset}", RESERVE) for asset in ASSETS)
+
+
 class GenesisAllocation:
     """The clients' keys, their fee balances and the initial state of each rollup."""
 
@@ -54,7 +63,7 @@ class GenesisAllocation:
         names = (f"{name}-{index}" for index in range(executors))
         members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key, self.accounts[0]) for each in names)
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
-        return Rollup(rollup, name, vm, kind, tuple(sorted(self._make_state(vm))), members)
+        return Rollup(rollup, name, vm, kind, tuple(sorted(make_state(vm, self.accounts))), members)
 
     def make_workload(self, genesis: Genesis, rng: random.Random) -> Workload:
         """Return a generator of random transactions between these accounts."""
@@ -73,13 +82,6 @@ class GenesisAllocation:
     def sign(self, address: Address, message: bytes) -> Signature:
         """Return an account's signature."""
         return self._signers[address].sign(message)
-
-    def _make_state(self, vm: str) -> Iterator[tuple[str, int]]:
-        if vm in ("transfer", "amm"):
-            for account in self.accounts:
-                yield from ((f"balance/{asset}/{account.hex()}", BALANCE) for asset in ASSETS)
-        if vm == "amm":
-            yield from ((f"pool/{'-'.join(sorted(ASSETS))}/{asset}", RESERVE) for asset in ASSETS)
 
     def _sum_asset(self, rollup: Rollup, asset: str) -> tuple[tuple[str, ...], int]:
         entries = [

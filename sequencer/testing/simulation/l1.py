@@ -41,6 +41,7 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.clients import STOP_US
 from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
+from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, USER_KEYS
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -137,6 +138,10 @@ class SimulatedL1(Observer):
         entries: list[Entry] = [
             Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
         ]
+        if not earlier and self._history.genesis.item_rules.securities:
+            is_evm = OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.chain_ids
+            users = [get_address(key).rjust(32, b"\0") for key in USER_KEYS] if is_evm else [self._recipients[-1]]
+            entries += [Deposit(_SENDER, OPTIMISTIC_ROLLUP, user, BALANCE // WEI_PER_GWEI) for user in users]
         epoch = sum(isinstance(entry, AcceptedCheckpoint) for entry in earlier)
         if epoch in self._changes:
             entries.append(AcceptedCheckpoint(epoch, self._changes[epoch].commitment.height))

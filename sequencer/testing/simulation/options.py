@@ -17,6 +17,7 @@ from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
+from sequencer.testing.simulation.optimistic.allocation import SEATS
 
 SIMULATED_SECONDS = 60
 """The virtual duration of a run. Faults occur only in the first half."""
@@ -99,6 +100,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Which seeds have encrypted bundles. "mixed" selects the seeds that leave 3 or 4 modulo 5."""
     evm: Literal["never", "mixed", "always"] = "never"
     """Which seeds have EVM rollups. "mixed" selects the seeds that leave 1 or 4 modulo 7 and have no L1."""
+    optimistic: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have an optimistic rollup. "mixed" selects the seeds that leave 4 or 7 modulo 8."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
@@ -106,7 +109,12 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def has_external(self, seed: int) -> bool:
         """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
         is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
+        is_planned &= not self.has_optimistic(seed)  # That rollup has executors of its own.
         return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
+
+    def has_optimistic(self, seed: int) -> bool:
+        """Return whether the seed has an optimistic rollup. Its VM can be `evm` unless that option is "never"."""
+        return self.optimistic == "always" or (self.optimistic == "mixed" and seed % 8 in (4, 7))
 
     def has_epochs(self, seed: int) -> bool:
         """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
@@ -183,7 +191,12 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         for fault in self.plan or ():
             size = (
                 self.count_nodes(2)
-                + (EXECUTOR_COUNT + NEWCOMER_COUNT + len(EXTERNAL_EVM_ROLLUPS))
+                + (
+                    EXECUTOR_COUNT
+                    + NEWCOMER_COUNT
+                    + len(EXTERNAL_EVM_ROLLUPS)
+                    + (len(SEATS) + 1) * (self.optimistic != "never")
+                )
                 * CATALOGUE[fault.kind].targets_executors
             )
             if (node := max((*fault.nodes, *fault.targets), default=0)) >= size:

@@ -2,11 +2,14 @@
 
 The two implementations share no types, so objects cross as their encodings. The specification takes over the results of
 the node's stateless checks, because simulations use a cheaper signature scheme. Conformance vectors test those checks.
+It also takes over the replay of a challenged EVM step, for which it has no engine. It still runs such steps itself
+on the true state.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -22,13 +25,20 @@ from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
 from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.items.steps import Step
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.share_allocation import ValidatorShares
+from sequencer.protocol.state.state_tree import StateTree
+from sequencer.vm.definition import VMDefinition
+from sequencer.vm.evm.execution import run_to_end
+from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
+from sequencer.vm.steps import StepVM, replay_step
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
 from sequencer_spec.execution.commitment import compute_commitment
-from sequencer_spec.execution.ethereum import EthereumInterpreter
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.security.interpreter import SecuredInterpreter
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import (
     attestation,
@@ -41,7 +51,13 @@ from sequencer_spec.types import (
     item,
     outcome,
     staking,
+    steps,
 )
+
+PLUGIN_VM = "exchange"
+"""A plug-in with the operations of `amm`, which is therefore its model in the specification."""
+VMS = {**BUILTIN_VMS, PLUGIN_VM: VMDefinition(operations=BUILTIN_VMS["amm"].operations)}
+"""The VMs that simulated nodes have."""
 
 
 @lru_cache(maxsize=1_024)
@@ -52,6 +68,11 @@ def _decode(data: bytes, annotation: Any) -> Any:
 def translate(value: object, annotation: Any) -> Any:
     """Return one of the node's wire objects as the specification's type `annotation`."""
     return _decode(encode(value), annotation)
+
+
+def translate_back(value: object, annotation: Any) -> Any:
+    """Return one of the specification's objects as the node's type `annotation`."""
+    return decode_node_object(encode_spec_object(value), annotation, "object")
 
 
 def _translate_item(checked: CheckedItem) -> item.CheckedItem:
@@ -81,7 +102,7 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     return delivery
 
 
-class ReferenceInterpreter(EthereumInterpreter):
+class ReferenceInterpreter(SecuredInterpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
     def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
@@ -94,8 +115,26 @@ class ReferenceInterpreter(EthereumInterpreter):
     def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
         if self._check_plaintext is None:
             return super().check_plaintext(data, encrypted)
-        outer = decode_node_object(encode_spec_object(encrypted), Bundle, "bundle")
-        return _translate_item(self._check_plaintext(data, outer))
+        return _translate_item(self._check_plaintext(data, translate_back(encrypted, Bundle)))
+
+    def make_rollup_table(self) -> RollupTable:
+        table = super().make_rollup_table()
+        return replace(table, vms={rollup: vm.replace(PLUGIN_VM, "amm") for rollup, vm in table.vms.items()})
+
+    def make_step_vm(self, rollup: RollupId) -> StepVM:
+        """Return the node's VM of a secured rollup, with an empty state."""
+        listed = self.network.get_rollup(rollup)
+        vm = make_vm_factory(VMS[listed.vm], listed, self.network)(StateTree())
+        assert isinstance(vm, StepVM)
+        return vm
+
+    def replay_step(
+        self, rollup: RollupId, root: Digest, witness: Sequence[bytes], step: steps.Step
+    ) -> steps.StepResult | None:
+        if rollup not in self.external_evms:
+            return super().replay_step(rollup, root, witness, step)
+        result = run_to_end(replay_step(self.make_step_vm(rollup), root, witness, translate_back(step, Step)))
+        return None if result is None else translate(result, steps.StepResult)
 
     def apply(
         self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()

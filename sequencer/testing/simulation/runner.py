@@ -66,6 +66,8 @@ class CampaignResult:
     """The encrypted bundles by outcome."""
     evm: Counter[str] = field(default_factory=Counter)
     """What the seeds with EVM rollups exercised."""
+    optimistic: Counter[str] = field(default_factory=Counter)
+    """What the seeds with an optimistic rollup exercised."""
     seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
@@ -93,6 +95,7 @@ class CampaignResult:
         self.external.update(result.external)
         self.encrypted.update(result.encrypted)
         self.evm.update(result.evm)
+        self.optimistic.update(result.optimistic)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
@@ -134,6 +137,7 @@ class CampaignResult:
             "external": dict(sorted(self.external.items())),
             "encrypted": dict(sorted(self.encrypted.items())),
             "evm": dict(sorted(self.evm.items())),
+            "optimistic": dict(sorted(self.optimistic.items())),
             "fired": dict(sorted(self.fired.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),

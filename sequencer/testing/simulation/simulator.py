@@ -66,6 +66,9 @@ from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
 from sequencer.testing.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
 from sequencer.testing.simulation.operators import Operators, make_hosts
+from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup
+from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
+from sequencer.testing.simulation.optimistic.clients import OptimisticClients
 from sequencer.testing.simulation.options import (
     EPOCH_LENGTHS_MS,
     JAIL_MIN_VIEWS,
@@ -76,7 +79,7 @@ from sequencer.testing.simulation.options import (
     draw_gas_budget,
     draw_parameters,
 )
-from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.reference import VMS, ReferenceInterpreter
 from sequencer.testing.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
@@ -138,6 +141,8 @@ class SeedResult:
     """The encrypted bundles by outcome; empty if the seed has none."""
     evm: dict[str, int]
     """How often each feature of EVM rollups was exercised; empty if the seed has none."""
+    optimistic: dict[str, int]
+    """How often each feature of optimistic rollups was exercised; empty if the seed has none."""
 
 
 class Simulation:
@@ -150,6 +155,8 @@ class Simulation:
     evm_clients: EvmClients | None = None
     evm_checker: EvmChecker | None = None
     wrappers: WrapperClients | None = None
+    optimistic_clients: OptimisticClients | None = None
+    finality: FinalityChecker | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -160,6 +167,7 @@ class Simulation:
         scheme = SimulatedScheme()
         self._verifier = scheme.make_verifier()
         self._has_external = options.has_external(seed)
+        self._has_optimistic = options.has_optimistic(seed)
         self._has_epochs = options.has_epochs(seed)
         self._has_encrypted = options.has_encrypted(seed)
         self._size = options.count_nodes(seed)
@@ -190,7 +198,8 @@ class Simulation:
         self._attach_checkers(scheme, allocation)
         profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
         newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
-        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers + len(newcomers))
+        followers += len(newcomers) + self._has_optimistic
+        self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         environment = Environment(
             self.scheduler,
             str(seed),
@@ -212,7 +221,9 @@ class Simulation:
         )
         rng = random.Random(f"{seed}/team")
         self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
-        if self._has_external:
+        if self._has_optimistic:
+            self._attach_optimistic(scheme)
+        if self.executors.nodes:
             self.observers.add(self.executors.checker)
             self.observers.add(self.executors.recovery)
         self._all_nodes = [*self.nodes, *self.executors.nodes]
@@ -227,6 +238,15 @@ class Simulation:
             self.observers.add(self.inbox)
         self.injector = FaultInjector(seed, self.scheduler, self.network, self._all_nodes, self.history.faulty)
         self.plan = self._draw_plan() if options.plan is None else options.plan
+
+    def _attach_optimistic(self, scheme: SimulatedScheme) -> None:
+        self.finality = FinalityChecker(self.history, self._check_item, self.reference, self.executors.nodes)
+        self.observers.add(self.finality)
+        self._end_checks.append(self.finality.check_end)
+        rng, behaviour = random.Random(f"{self.seed}/optimistic clients"), self.executors.seat_behaviour
+        self.optimistic_clients = OptimisticClients(
+            self.scheduler, rng, scheme, self.reference, behaviour, self.finality.counts
+        )
 
     def _check_item(self, item: bytes, rules: ItemRules | None = None) -> CheckedItem:
         """Check an item, by default under the directory of the next block that the reference interpreter applies."""
@@ -247,9 +267,10 @@ class Simulation:
 
     def _draw_plan(self) -> tuple[Fault, ...]:
         size, drift_ms = self._size, self.genesis.parameters.max_clock_drift_ms
-        return plan_faults(
-            self.seed, size, self.roles, drift_ms, self.options.faults, len(self.executors.nodes), self._has_epochs
-        )
+        # The watcher has to execute every block (W13), so it must not fall behind validators that prune.
+        is_spared = self._has_optimistic and self.genesis.parameters.retain_heights < 1_000
+        executors = len(self.executors.nodes) - is_spared
+        return plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, executors, self._has_epochs)
 
     def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
         size, history = self._size, self.history
@@ -270,7 +291,7 @@ class Simulation:
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
-            history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts
+            history, assets, self.clients.bundles, self.clients.get_marker, self.execution.counts, reference
         )
         self.evidence = EvidenceChecker(history, self._verifier)
         self.epochs = EpochChecker(history, size)
@@ -332,7 +353,7 @@ class Simulation:
         offset_ms = self._rng.randint(-MAX_WALL_OFFSET_MS, MAX_WALL_OFFSET_MS)
         self.history.owners[signer.public_key] = index
         keys = PrivateKeys(signer, make_l1_key(index), make_decryption_key(index) if self._has_encrypted else None)
-        config = ReplicaConfig(self.genesis, (keys,), self._verifier, cached_check=self._check_item)
+        config = ReplicaConfig(self.genesis, (keys,), self._verifier, cached_check=self._check_item, vms=VMS)
         if index not in self.roles.byzantine:
             return SimulatedNode(environment, config, index, offset_ms)
         recording_signer = RecordingSigner(signer, self.history)
@@ -357,6 +378,8 @@ class Simulation:
             self.evm_clients.start(self.nodes)
         if self.wrappers is not None:
             self.wrappers.start(self.nodes)
+        if self.optimistic_clients is not None:
+            self.optimistic_clients.start(self.nodes)
         if self._has_epochs:
             self.operators.start(self.roles)
             self.team.start(self.nodes)
@@ -452,6 +475,7 @@ class Simulation:
             external={"seeds": 1, **self.executors.checker.counts} if self._has_external else {},
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
             evm={} if self.evm_checker is None else dict(self.evm_checker.counts),
+            optimistic={} if self.finality is None else self.finality.count(),
         )
 
 
@@ -478,7 +502,7 @@ def make_genesis(
         balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
-        rng, options.count_tolerated_faulty(), options.has_external(seed)
+        rng, options.count_tolerated_faulty(), options.has_external(seed) or options.has_optimistic(seed)
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
@@ -490,7 +514,7 @@ def make_genesis(
         rollups += make_evm_rollups(is_funded=not options.has_l1(seed))
         rollups += make_external_evm_rollups(scheme) if options.has_external(seed) else ()
         parameters = parameters if options.parameters else draw_gas_budget(rng, parameters)
-    return Genesis(
+    genesis = Genesis(
         name=f"simulation {seed}",
         time_ms=GENESIS_TIME_MS,
         scheme=SCHEME,
@@ -501,3 +525,7 @@ def make_genesis(
         l1=L1_CONFIG if options.has_l1(seed) else None,
         allowed_validators=None,
     )
+    if not options.has_optimistic(seed):
+        return genesis
+    rng = random.Random(f"{seed}/optimistic")
+    return add_optimistic_rollup(genesis, rng, scheme, allocation.accounts, allows_evm=options.evm != "never")

@@ -91,8 +91,10 @@ class Workload:
 
     @property
     def rollups(self) -> list[Rollup]:
-        """The rollups that execute operations."""
-        return [rollup for rollup in self.genesis.rollups if rollup.leg_format is LegFormat.OPERATIONS]
+        """The rollups that execute operations, apart from the secured ones."""
+        return [
+            each for each in self.genesis.rollups if each.leg_format is LegFormat.OPERATIONS and not each.is_secured
+        ]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

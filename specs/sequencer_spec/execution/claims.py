@@ -59,7 +59,8 @@ def assign_claims(
 ) -> Assignment:
     """Return the claims, given the messages of the deliveries that are admitted but have not committed."""
     payees = _Payees(genesis, system)
-    found = [*_list_withdrawals(0, system), *map(payees.claim_message, deliveries)]
+    exports = [decode(bytes(value), CrossRollupMessage) for key, value in system.items() if key.startswith(OUTBOX)]
+    found = [*_list_withdrawals(0, system), *map(payees.claim_message, (*deliveries, *exports))]
     is_covered = True
     for rollup in genesis.rollups:
         own: list[tuple[str, Claim]] = []

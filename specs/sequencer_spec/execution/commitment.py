@@ -66,7 +66,7 @@ def compute_execution_entry(interpreter: EthereumInterpreter, namespace: RollupI
     roots = (
         compute_state_root(state),
         sealed.header.hash if sealed else compute_root(receipts),
-        compute_outbox_root(state),
+        EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else compute_outbox_root(state),
     )
     return ExecutionEntry(namespace, interpreter.get_resolved_height(namespace), *roots)
 

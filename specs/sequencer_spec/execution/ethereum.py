@@ -97,17 +97,21 @@ class EthereumInterpreter(Interpreter):
         """Take the declared gas of an admitted wrapper (A36), and run a mixed bundle that need not wait (A48)."""
         entry.evm_rollups = frozenset(self.evm.rollups.keys() & bundle.rollups)
         result = super()._apply_bundle(entry, bundle)
-        for leg in bundle.legs:
-            if leg.gas and result.status is not Status.INADMISSIBLE:
-                self.evm.spend(leg.rollup, leg.gas, self._block.time_ms)
+        for rollup, gas in self._count_gas(bundle).items() if result.status is not Status.INADMISSIBLE else ():
+            self.evm.spend(rollup, gas, self._block.time_ms)
         if entry.evm_rollups and entry.is_deferred:
             entry.limit_deadline(self.height + self.blocking_heights)
             self._advance()
         return result
 
+    def _count_gas(self, bundle: Bundle) -> dict[RollupId, int]:
+        """Return the gas that a bundle takes from each budget (A36)."""
+        rollups = [leg.rollup for leg in bundle.legs if leg.gas]
+        return {rollup: sum(leg.gas for leg in bundle.legs if leg.rollup == rollup) for rollup in rollups}
+
     def _check_payer(self, entry: LogEntry, bundle: Bundle) -> str:
         """A36."""
-        has_gas = all(self.evm.has_gas(leg.rollup, self._block.time_ms) for leg in bundle.legs if leg.gas)
+        has_gas = all(self.evm.has_gas(rollup, self._block.time_ms) for rollup in self._count_gas(bundle))
         return super()._check_payer(entry, bundle) or ("" if has_gas or entry.is_forced else "GAS_FULL")
 
     def _check_limits(self, entry: LogEntry) -> str:
@@ -149,20 +153,32 @@ class EthereumInterpreter(Interpreter):
         assert entry.bundle is not None
         if not self.genesis.get_rollup(rollup).chain_id:
             return super().run(entry, rollup)
-        before, timestamp = self.get_state(rollup, entry), entry.block.time_ms // 1_000
+        before = self.get_state(rollup, entry)
         if rollup not in self.external_evms:
             return LegsResult(before, is_complete=True)
-        chain, executions = copy(self.external_evms[rollup]), list[tuple[WrappedTransaction, Execution]]()
-        chain.load(before)
-        if get_valid_until(entry.bundle) == 0:
-            for each in list_transactions(entry.bundle, self.genesis):
-                _run_plain(chain, each.transaction, timestamp)
-        elif failure := self._run_wrapper(entry.bundle, {rollup: chain}, entry.block.time_ms, executions):
-            return LegsResult(before, rejection=failure[1])
-        else:
-            chain.included = [Receipt(leg.transaction.raw, True, each.gas_used, each.logs) for leg, each in executions]
-            chain.seal(timestamp)
+        chain = self.load_external_evm(rollup, before)
+        if isinstance(rejection := self.run_external_evm(entry.bundle, rollup, chain, entry.block.time_ms), str):
+            return LegsResult(before, rejection=rejection)
         return LegsResult(chain.state, is_complete=True, writes=find_writes(before, chain.state))
+
+    def load_external_evm(self, rollup: RollupId, state: State) -> EvmRollup:
+        """Return an external EVM rollup with a copy of this state."""
+        chain = copy(self.external_evms[rollup])
+        chain.load(state)
+        return chain
+
+    def run_external_evm(self, bundle: Bundle, rollup: RollupId, chain: EvmRollup, time_ms: int) -> list[Receipt] | str:
+        """Run a wrapper, and return the receipts in the blocks that it has sealed or the reason of its NO (A47)."""
+        if get_valid_until(bundle) == 0:
+            transactions = [each.transaction for each in list_transactions(bundle, self.genesis)]
+            return [receipt for each in transactions if (receipt := _run_plain(chain, each, time_ms // 1_000))]
+        executions = list[tuple[WrappedTransaction, Execution]]()
+        if failure := self._run_wrapper(bundle, {rollup: chain}, time_ms, executions):
+            return failure[1]
+        receipts = [Receipt(leg.transaction.raw, True, each.gas_used, each.logs) for leg, each in executions]
+        chain.included = list(receipts)
+        chain.seal(time_ms // 1_000)
+        return receipts
 
     def _run_wrapper(
         self,
@@ -210,10 +226,10 @@ def _compare_messages(leg: WrappedTransaction, events: Sequence[tuple[Digest, by
     return "" if sent == [(key, message.payload) for key, message in leg.messages] else "MESSAGE_MISMATCH"
 
 
-def _run_plain(chain: EvmRollup, leg: Transaction, timestamp: int) -> None:
+def _run_plain(chain: EvmRollup, leg: Transaction, timestamp: int) -> Receipt | None:
     """Seal a block with a plain transaction, unless it is invalid (A47)."""
     if _check_sender(chain, leg):
-        return
+        return None
     before, execution = dict(chain.state), chain.run(leg)
     receipt = Receipt(leg.raw, not execution.failure, execution.gas_used, execution.logs)
     if find_live_failure([execution.logs], is_complete=True):
@@ -222,3 +238,4 @@ def _run_plain(chain: EvmRollup, leg: Transaction, timestamp: int) -> None:
         chain.pay(leg, execution.gas_spent)
     chain.included = [receipt]
     chain.seal(timestamp)
+    return receipt

@@ -45,9 +45,7 @@ class FeeAccounts:
     def _compute_inclusion_fee(self, bundle: Bundle) -> int:
         prices = self._prices
         fee = (
-            prices.fee_base
-            + prices.fee_per_byte * _count_bytes(bundle)
-            + prices.fee_per_work * (count_work(bundle) - 1)
+            prices.fee_base + prices.fee_per_byte * count_bytes(bundle) + prices.fee_per_work * (count_work(bundle) - 1)
         )
         return fee + prices.fee_per_state_byte * count_prepaid_bytes(bundle)
 
@@ -79,7 +77,7 @@ class FeeAccounts:
     def charge(self, bundle: Bundle, held_fee: int, reason: str, heights: int, surcharge: int) -> int:
         """Burn the fee of a bundle that was pending for `heights` blocks, refund the rest and return the fee."""
         fee = self._compute_fee(bundle, heights if bundle.decide_within else 0)
-        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")):
+        if reason.startswith(("TIMEOUT:", "SUSPENDED:", "CONTENDED", "DEPOSIT_UNFUNDED")) and not bundle.is_upload:
             # The payer is not charged for an executor outage.
             fee = self._compute_inclusion_fee(bundle)
         fee += surcharge
@@ -100,7 +98,8 @@ def count_excess_bytes(bundle: Bundle | None) -> int:
     return max(4_096, len(encode(bundle)) + 32 * sum(map(len, lists))) - 4_096
 
 
-def _count_bytes(bundle: Bundle) -> int:
+def count_bytes(bundle: Bundle) -> int:
+    """Return the size of a bundle with its signatures (A17)."""
     return len(encode(bundle)) + 64 * len({bundle.payer, *(leg.signer for leg in bundle.legs)})
 
 

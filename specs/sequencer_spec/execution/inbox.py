@@ -47,13 +47,16 @@ class Inbox:
         """Apply a checkpoint, the freeze, or a deposit with a bad destination. Return the growth of the state."""
         entry = listed.entry
         if entry[0] == DEPOSIT:
-            key = f"withdrawn/{entry[1:21].hex()}"
-            before = self._reported.get(key, 0)
-            self._reported[key] = before + listed.message.amount
-            return WITHDRAWN_BYTES if listed.message.amount and not before else 0
+            return self.withdraw(entry[1:21], listed.message.amount)
         if entry[0] == CHECKPOINT:
             self._reported["anchored_epochs"] = min(int.from_bytes(entry[1:9]) + 1, U64_MAX)
             self._reported["anchored_height"] = int.from_bytes(entry[9:])
         else:
             self._reported["bridge_frozen"] = 1
         return 0
+
+    def withdraw(self, payee: bytes, gwei: int) -> int:
+        """Add to what the system state owes an L1 address, and return the growth of the state (B5, W7)."""
+        before = self._reported.get(key := f"withdrawn/{payee.hex()}", 0)
+        self._reported[key] = before + gwei
+        return WITHDRAWN_BYTES if gwei and not before else 0

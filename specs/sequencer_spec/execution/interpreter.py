@@ -47,10 +47,12 @@ from sequencer_spec.execution.reserves import Reserves
 from sequencer_spec.execution.service import charge_skipped_views
 from sequencer_spec.execution.staking import OPERATIONS as STAKING_OPERATIONS
 from sequencer_spec.execution.staking import QUEUE_ENTRY_BYTES, Staking, list_keys
+from sequencer_spec.execution.verdicts import check_verdict
 from sequencer_spec.execution.vm import BALANCE_VMS, BlockPosition, Revert, State
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_plaintext
 from sequencer_spec.types.attestation import (
+    Assertion,
     ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
@@ -59,7 +61,7 @@ from sequencer_spec.types.attestation import (
 )
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Validator
-from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.genesis import CLIENT_VM, Genesis, Rollup
 from sequencer_spec.types.inbox import DEPOSIT, ListedEntry
@@ -70,7 +72,6 @@ from sequencer_spec.types.staking import Accusation
 
 LOOK_BACK_HEIGHTS = 1_024
 LOOK_BACK_OUTCOMES = 65_536
-MAX_ASSUMPTIONS = 8
 DELIVERED_ID_BYTES = 102
 EDGES_PER_ITEM = 16
 WORK_PER_ITEM = 16
@@ -104,7 +105,7 @@ class Interpreter:
         self.grace = genesis.min_decide_within
         """A timeout suspends a rollup whose executors had all their inputs for this many heights (A13, A21)."""
         self.blocking_heights = genesis.blocking_heights
-        self.rollups = RollupTable.from_genesis(genesis)
+        self.rollups = self.make_rollup_table()
         self.accounts = FeeAccounts(genesis)
         self.messages = MessageTracker(self.rollups)
         self.reserves = Reserves(genesis)
@@ -142,6 +143,10 @@ class Interpreter:
         """The admitted items in log order, starting at the oldest unresolved one."""
         self.base: dict[RollupId, State] = {rollup.id: dict(rollup.state) for rollup in genesis.rollups}
         """Each rollup's state before the first of `entries`."""
+
+    def make_rollup_table(self) -> RollupTable:
+        """Return the rollups of the current directory. A simulation with a plug-in overrides this."""
+        return RollupTable.from_genesis(self.genesis)
 
     @property
     def fee_balances(self) -> dict[Address, int]:
@@ -274,7 +279,7 @@ class Interpreter:
         """Switch to the next epoch's directory, and give the rollups that start their initial state (A53)."""
         first_heights = {each.rollup.id: each.first_height for each in self.directory.in_force}
         self.genesis, self.quotas.limits = amended, amended.state_quotas
-        self.rollups = self.messages.rollups = replace(RollupTable.from_genesis(amended), first_heights=first_heights)
+        self.rollups = self.messages.rollups = replace(self.make_rollup_table(), first_heights=first_heights)
         for rollup in amended.rollups:
             if rollup.id not in self.base:
                 self.start_rollup(rollup)
@@ -330,15 +335,15 @@ class Interpreter:
             rejection = self._apply_accusation(checked)
         else:
             assert isinstance(checked, ExecutorCertificate), "`EthereumInterpreter` applies items of kind 7"
-            rejection = self._apply_certificate(checked)
+            if not (rejection := self._check_certificate(checked)):
+                self._apply_certificate(checked)
         self._advance()
         return ItemResult(index, item_id, Status.INADMISSIBLE if rejection else Status.COMMIT, rejection, 0)
 
     def _apply_entry(self, block: BlockPosition, index: int, listed: ListedEntry) -> ItemResult:
         """Apply a deposit, a checkpoint or the freeze (B3, B5)."""
         is_deposit, entry = listed.entry[0] == DEPOSIT, LogEntry(listed.id, index, block, {}, is_forced=True)
-        has_balances = is_deposit and self.rollups.vms.get(listed.message.destination) in BALANCE_VMS
-        if has_balances and (message := listed.message).amount:
+        if is_deposit and (message := listed.message).amount and self._takes_deposit(message):
             entry.message, entry.access = message, {message.destination: {f"balance/eth/{message.to.hex()}": True}}
             self.reserves.in_transit[ETHER] += message.amount
             self._link(entry)
@@ -347,6 +352,9 @@ class Interpreter:
             self.quotas.sizes[SYSTEM] += self.inbox.record(listed)
             self._decide(entry, *((Status.ABORT, "BAD_DESTINATION") if is_deposit else (Status.COMMIT, "")))
         return self._get_result(entry, "")
+
+    def _takes_deposit(self, message: CrossRollupMessage) -> bool:
+        return self.rollups.vms.get(message.destination) in BALANCE_VMS
 
     def _check_payer(self, entry: LogEntry, bundle: Bundle) -> str:
         """Set the fee to withhold, and return why the bundle is inadmissible, if it is (A3, B8)."""
@@ -570,56 +578,41 @@ class Interpreter:
         message = delivery.message
         key = f"balance/{message.asset}/{message.to.hex()}"
         entry = LogEntry(message.id, index, block, {message.destination: {key: True}}, message=message)
-        rejection = self.messages.check_delivery(delivery) or self.reserves.check_delivery(message)
+        is_export = message.id in self.messages.exports  # It has already left its source's reserve (W7).
+        rejection = self.messages.check_delivery(delivery) or (
+            "" if is_export else self.reserves.check_delivery(message)
+        )
         if not rejection:
             self._link(entry)
             rejection = self._check_limits(entry)
         if not rejection:
             self.messages.mark_delivered(message, self.height)
-            self.reserves.depart(message)
+            if not is_export:
+                self.reserves.depart(message)
             self._append(entry)
         return self._get_result(entry, rejection)
 
-    def _apply_certificate(self, certificate: ExecutorCertificate) -> str:
-        """Apply a certified verdict, heartbeat or set of roots from a rollup's executors (A9, A13)."""
-        attestation = certificate.attestation
+    def _check_certificate(self, certificate: ExecutorCertificate) -> str:
+        """Return why a certificate of a rollup's executors is inadmissible, if it is (A9, A11, A13)."""
+        attestation, rollup = certificate.attestation, certificate.attestation.rollup
         if isinstance(attestation, VerdictAttestation):
-            return self._apply_verdict(attestation)
+            return check_verdict(attestation, self.undecided)
         if isinstance(attestation, HeartbeatAttestation):
-            if not self.suspended.get(attestation.rollup, self.height) < attestation.height < self.height:
-                return "STALE"
-            del self.suspended[attestation.rollup]
-            return ""
-        if not isinstance(attestation, RootAttestation):  # Only an optimistic rollup has assertions (W10).
-            return "STALE"
-        newest = self.roots[attestation.rollup].height if attestation.rollup in self.roots else 0
-        if not newest < attestation.height < self.height:
-            return "STALE"
-        self.roots[attestation.rollup] = attestation
-        self.messages.record_root(attestation.rollup, attestation.height, attestation.outbox_root)
-        return ""
+            newest = self.suspended.get(rollup, self.height)
+        else:
+            newest = self.roots[rollup].height if rollup in self.roots else 0
+        return "" if newest < attestation.height < self.height and not isinstance(attestation, Assertion) else "STALE"
 
-    def _apply_verdict(self, attestation: VerdictAttestation) -> str:
-        found = [entry for entry in self.undecided if entry.item_id == attestation.bundle_id]
-        if (
-            not found
-            or found[0].bundle is None
-            or not found[0].needs_executors
-            or attestation.rollup not in found[0].access
-        ):
-            return "STALE"
-        if not are_outputs_referenced(attestation, found[0].bundle):
-            return "STALE"
-        known = found[0].certificates
-        if (attestation.rollup, attestation.assumption) in known:
-            return "DUPLICATE"
-        if attestation.rollup in found[0].ready:
-            if attestation.assumption != found[0].compute_assumption(attestation.rollup):
-                return "STALE"
-        elif sum(rollup == attestation.rollup for rollup, _ in known) >= MAX_ASSUMPTIONS:
-            return "PENDING_FULL"
-        known[attestation.rollup, attestation.assumption] = attestation
-        return ""
+    def _apply_certificate(self, certificate: ExecutorCertificate) -> None:
+        attestation, rollup = certificate.attestation, certificate.attestation.rollup
+        if isinstance(attestation, VerdictAttestation):
+            entry = next(entry for entry in self.undecided if entry.item_id == attestation.bundle_id)
+            entry.certificates[rollup, attestation.assumption] = attestation
+        elif isinstance(attestation, RootAttestation):
+            self.roots[rollup] = attestation
+            self.messages.record_root(rollup, attestation.height, attestation.outbox_root)
+        else:
+            del self.suspended[rollup]
 
     def _advance(self) -> None:
         """Decide and resolve as many items as possible. One pass suffices, as items depend only on earlier ones."""
@@ -756,7 +749,7 @@ class Interpreter:
             if status is Status.ABORT:
                 self.messages.release(entry.bundle)
             else:
-                legs = [leg for leg in entry.bundle.legs if not leg.gas]
+                legs = [leg for leg in entry.bundle.legs if not leg.gas and leg.rollup != SYSTEM]
                 self.published += [(leg.rollup, leg.signer, data) for leg in legs for data in leg.entries]
         if status is Status.COMMIT:
             self.committed[entry.item_id] = self.height
@@ -814,14 +807,6 @@ class Interpreter:
         else:
             waiting = next(dep for dep, other in entry.pending_deps if other.is_undecided)
             self._decide(entry, Status.ABORT, f"DEP:{waiting.hex()}")
-
-
-def are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
-    """Return whether every output in the verdict is referenced by a leg on another rollup (A9)."""
-    others = [rollup for rollup in bundle.rollups if rollup != attestation.rollup]
-    read = [found for rollup in others for found in get_inputs(bundle, rollup)]
-    stated = [(leg, name) for leg, name, _ in attestation.outputs]
-    return all(each in read and bundle.legs[each[0]].rollup == attestation.rollup for each in stated)
 
 
 def is_joint(entry: LogEntry) -> bool:

@@ -9,7 +9,7 @@ rollup is run by dedicated nodes, its executors.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, MutableMapping
 from dataclasses import dataclass, field
 
 from sequencer_spec.execution.vm import (
@@ -25,7 +25,7 @@ from sequencer_spec.execution.vm import (
 )
 from sequencer_spec.types.bundle import Bundle, Operation, OutputReference
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import RollupId
+from sequencer_spec.types.primitives import RollupId, StateValue
 
 
 @dataclass
@@ -52,6 +52,7 @@ class RollupTable:
     vms: Mapping[RollupId, str]
     external: frozenset[RollupId]
     has_l1: bool = False
+    secured: frozenset[RollupId] = frozenset()
     first_heights: Mapping[RollupId, int] = field(default_factory=dict)
     """Those of the registered rollups. The bundles of earlier blocks cannot send to them (A53)."""
 
@@ -59,7 +60,8 @@ class RollupTable:
     def from_genesis(cls, genesis: Genesis) -> RollupTable:
         rollups = genesis.rollups
         external = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        return cls({r.id: r.name for r in rollups}, {r.id: r.vm for r in rollups}, external, genesis.l1 is not None)
+        names, vms = {each.id: each.name for each in rollups}, {each.id: each.vm for each in rollups}
+        return cls(names, vms, external, genesis.l1 is not None, genesis.secured_rollups)
 
 
 def run_legs(
@@ -81,9 +83,11 @@ def run_legs(
             known = {**foreign, **run.exports}
             if any(reference.leg not in known for reference in leg.references):
                 return run
-            run.rejection = _run_leg(bundle, index, run, known, rollups, block)
-            if run.rejection:
+            result = run_leg(bundle, index, run.state, known, rollups, block)
+            if isinstance(result, str):
+                run.rejection = result
                 return run
+            run.exports[index] = result
     run.is_complete, run.writes = True, find_writes(state, run.state)
     return run
 
@@ -94,17 +98,18 @@ def find_writes(before: State, after: State) -> State:
     return {**changed, **{key: 0 for key in before if key not in after}}
 
 
-def _run_leg(
+def run_leg(
     bundle: Bundle,
     index: int,
-    run: LegsResult,
+    state: MutableMapping[str, StateValue],
     known: Mapping[int, Exports],
     rollups: RollupTable,
     block: BlockPosition,
-) -> str:
+) -> Exports | str:
+    """Run one leg in place, and return its outputs or the reason for which it fails."""
     leg, path = bundle.legs[index], ""
     started = {key: vm for key, vm in rollups.vms.items() if rollups.first_heights.get(key, 0) <= block.height}
-    view = LegView(run.state, leg, bundle.id, index, started)
+    view = LegView(state, leg, bundle.id, index, started)
     try:
         for number, condition in enumerate(leg.conditions):
             path = f"legs[{index}].conditions[{number}]"
@@ -115,8 +120,7 @@ def _run_leg(
             _run_operation(operation, view, known, rollups)
     except Revert as revert:
         return f"{revert}@{path}"
-    run.exports[index] = view.exports
-    return ""
+    return view.exports
 
 
 def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Exports], rollups: RollupTable) -> None:
@@ -124,7 +128,8 @@ def _run_operation(operation: Operation, view: LegView, known: Mapping[int, Expo
     require(operation.name in operations, "UNKNOWN_OPERATION")
     run, pattern = operations[operation.name]
     arguments = [_resolve(argument, known) for argument in operation.arguments]
-    require(operation.name != "withdraw" or (rollups.has_l1 and view.rollup not in rollups.external), "NO_BRIDGE")
+    has_bridge = rollups.has_l1 and view.rollup not in rollups.external - rollups.secured
+    require(operation.name != "withdraw" or has_bridge, "NO_BRIDGE")
     check_arguments(view, arguments, pattern)
     run(view, *arguments)
 

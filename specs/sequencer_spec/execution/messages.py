@@ -10,7 +10,7 @@ Embedded rollups are those that every node executes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.legs import RollupTable
@@ -37,6 +37,8 @@ class MessageTracker:
         self.in_flight: Counter[RollupId] = Counter()
         self.roots: dict[tuple[RollupId, int], tuple[Height, Digest]] = {}
         """The height and outbox root in each slot, keyed by (source rollup, ring buffer index)."""
+        self.exports: dict[Digest, CrossRollupMessage] = {}
+        """The final exports of secured rollups whose deliveries have not been admitted (W7)."""
         self._newest: dict[RollupId, Digest] = {}
 
     @property
@@ -44,29 +46,33 @@ class MessageTracker:
         """The keys of the system state that track messages, where zero stands for an absent key."""
         entries: State = {f"inbox/{message.hex()}": height for message, height in self.delivered.items()}
         entries |= {f"in_flight/{rollup}": count for rollup, count in self.in_flight.items()}
+        entries |= {OUTBOX + key.hex(): encode(message) for key, message in self.exports.items()}
         for (rollup, slot), (height, root) in sorted(self.roots.items(), key=lambda each: each[1]):
             entries |= {f"outbox_root/{rollup}/{slot}": height.to_bytes(8) + root, f"outbox_root/{rollup}": height}
         return entries
 
     def check_capacity(self, bundle: Bundle, is_waiting: bool) -> str:
         """Check that the outboxes can take the bundle's messages. A bundle that must wait has to leave 1/4 free."""
-        sends = count_sends(bundle)
+        sends = count_sends(bundle, self.rollups.secured)
         limit = MAX_IN_FLIGHT - MAX_IN_FLIGHT // 4 * is_waiting
         full = any(self.in_flight[rollup] + count > limit for rollup, count in sends.items())
         return "OUTBOX_FULL" if full else ""
 
     def reserve(self, bundle: Bundle) -> None:
         """Reserve outbox capacity for the bundle's messages."""
-        self.in_flight.update(count_sends(bundle))
+        self.in_flight.update(count_sends(bundle, self.rollups.secured))
 
     def release(self, bundle: Bundle) -> None:
         """Release the capacity reserved by an aborted bundle."""
-        self.in_flight -= count_sends(bundle)  # This stops at zero, since forged deliveries can use the capacity.
+        # This stops at zero, since forged deliveries can use the capacity.
+        self.in_flight -= count_sends(bundle, self.rollups.secured)
 
     def check_delivery(self, delivery: MessageDelivery) -> str:
         """Check that the message is undelivered and is proven against a known outbox root."""
         if delivery.message.id in self.delivered:
             return "DELIVERED"
+        if delivery.message.id in self.exports:
+            return ""
         source = delivery.message.source
         known = self.roots.get((source, delivery.height % MAX_ROOTS))
         if known is None or known != (delivery.height, delivery.path.compute_root(encode(delivery.message))):
@@ -77,6 +83,7 @@ class MessageTracker:
         """Record a delivery and free the message's outbox capacity."""
         self.delivered[message.id] = height
         self.in_flight[message.source] -= 1
+        self.exports.pop(message.id, None)
 
     def compute_writes(self, message: CrossRollupMessage, destination: State) -> dict[RollupId, dict[str, StateValue]]:
         """Return the writes that remove the message from its outbox and credit the recipient."""
@@ -89,8 +96,8 @@ class MessageTracker:
         return writes
 
     def record_root(self, rollup: RollupId, height: Height, root: Digest) -> None:
-        """Store an outbox root for later deliveries to be proven against, unless the outbox is empty."""
-        if root != EMPTY_ROOT:
+        """Store an outbox root for later deliveries to be proven against, unless it is empty or secured (W7)."""
+        if root != EMPTY_ROOT and rollup not in self.rollups.secured:
             self.roots[rollup, height % MAX_ROOTS] = (height, root)
 
     def end_block(self, height: Height, states: Mapping[RollupId, State]) -> None:
@@ -103,9 +110,10 @@ class MessageTracker:
                 self._newest[rollup] = root
 
 
-def count_sends(bundle: Bundle) -> Counter[RollupId]:
-    """Return how many messages the bundle sends from each rollup."""
-    return Counter(leg.rollup for leg in bundle.legs for operation in leg.operations if operation.name == "send")
+def count_sends(bundle: Bundle, ignored: Container[RollupId] = ()) -> Counter[RollupId]:
+    """Return how many messages the bundle sends from each rollup that is not ignored."""
+    legs = [leg for leg in bundle.legs if leg.rollup not in ignored]
+    return Counter(leg.rollup for leg in legs for operation in leg.operations if operation.name == "send")
 
 
 def get_outbox(state: State) -> tuple[bytes, ...]:

@@ -11,7 +11,7 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis
 from sequencer_spec.types.primitives import RollupId, StateValue
 
 SYSTEM = 0
-EXIT_OPERATIONS = ("withdraw", "unbond", "unjail", "set_exit", "set_keys", "set_executor")
+EXIT_OPERATIONS = ("withdraw", "unbond", "unjail", "set_exit", "set_keys", "set_executor", "upload")
 LARGE_WITHDRAWAL_GWEI = 1_000_000
 
 

@@ -28,8 +28,8 @@ class Reserves:
                     require(isinstance(value, int), "balances and pool reserves are amounts")
                     self.held[rollup.id, key.split("/")[1 if key.startswith("balance/") else -1]] += int(value)
                 if genesis.l1 is not None:
-                    is_embedded_evm = rollup.vm == EVM_VM and not rollup.executors
-                    is_account = is_embedded_evm and key.startswith("a/") and isinstance(value, bytes)
+                    is_bridged_evm = rollup.vm == EVM_VM and (rollup.is_secured or not rollup.executors)
+                    is_account = is_bridged_evm and key.startswith("a/") and isinstance(value, bytes)
                     wei = int.from_bytes(bytes(value)[8:40]) if is_account else 0
                     require(not wei and not self.held[rollup.id, "eth"], "ether comes only from the L1 (B5)")
         for _, asset in self.held:

@@ -17,7 +17,7 @@ from sequencer_spec.execution.vm import BlockPosition, State, is_key, require
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.committee import Committee, Validator
 from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import Address, Epoch, StateValue
+from sequencer_spec.types.primitives import Address, Epoch, Height, StateValue
 from sequencer_spec.types.staking import Accusation, ConsensusOffence, Offence, Registration, compute_peer_id
 
 OPERATIONS = ("bond", "unbond", "set_keys", "unjail", "accuse")
@@ -73,6 +73,9 @@ class Staking:
         self.services = {
             account: Service(each.bonded, each.bonded, each.bonded) for account, each in self.stakes.items()
         }
+        self.stakes |= dict.fromkeys(sorted(genesis.bonded_accounts), Stake(genesis.parameters.executor_bond))
+        self.liable: Collection[Address] = ()
+        """The accounts whose signatures on a secured rollup keep their stake from being released (W5)."""
         self.validators = {each.account: replace(each, power=1) for each in validators}
         self.names = {each.name: each.account for each in validators}
         self.keys = {key: KeyRecord(each.account) for each in validators for key in list_keys(each) if key}
@@ -144,7 +147,8 @@ class Staking:
             return self.slash(Accusation(payer, decode(argument, Offence)), balances, block, bridge)
         amount = argument if isinstance(argument, int) else 0
         require(operation.name == "set_keys" or amount > 0, "BAD_ARGUMENT")
-        require(operation.name == "unbond" or self._genesis.may_validate(payer), "NOT_ALLOWED")
+        is_open = operation.name == "unbond" or (operation.name == "bond" and bool(self._genesis.secured_rollups))
+        require(is_open or self._genesis.may_validate(payer), "NOT_ALLOWED")
         require(not stake.is_slashed, "SLASHED")
         if operation.name == "bond":
             require(balances[payer] >= amount, "INSUFFICIENT")
@@ -201,13 +205,26 @@ class Staking:
         record = self.keys.get(f"key/{role}/{offence.key.hex()}", KeyRecord(b""))
         require(record.first_epoch <= offence.epoch < record.end_epoch, "NOT_LIABLE")
         require(not self._is_period_over(record, block, bridge), "NOT_LIABLE")
-        stake = self.stakes[record.account]
-        require(not stake.is_slashed, "SLASHED")
-        amount = stake.bonded + stake.unbonding
-        self.stakes[record.account] = Stake(is_slashed=True)
+        require(not self.stakes[record.account].is_slashed, "SLASHED")
+        return self.take_stake(record.account, rule, offence.epoch, block.height, accusation.accuser, balances)
+
+    def take_stake(
+        self,
+        account: Address,
+        rule: str,
+        epoch: Epoch,
+        height: Height,
+        accuser: Address | None,
+        balances: dict[Address, int],
+    ) -> int:
+        """Slash an account, reward the accuser if there is one, and return the amount to burn (K3, W5)."""
+        amount = self.stakes[account].bonded + self.stakes[account].unbonding
+        self.stakes[account] = Stake(is_slashed=True)
         self._rank([])
-        self.slashings.append(encode((record.account, rule, offence.epoch, block.height, amount, accusation.accuser)))
-        balances[accusation.accuser] = balances.get(accusation.accuser, 0) + amount // 20
+        self.slashings.append(encode((account, rule, epoch, height, amount, accuser)))
+        if accuser is None:
+            return amount
+        balances[accuser] = balances.get(accuser, 0) + amount // 20
         return amount - amount // 20
 
     def _is_period_over(
@@ -303,7 +320,7 @@ class Staking:
         self.queue_head += len(visited)
         for account in visited:
             stake = self.stakes[account]
-            if stake.is_slashed or self._is_period_over(stake, block, bridge):
+            if stake.is_slashed or (self._is_period_over(stake, block, bridge) and account not in self.liable):
                 balances[account] = balances.get(account, 0) + stake.unbonding
                 self.stakes[account] = Stake(stake.bonded, is_slashed=stake.is_slashed)
                 released += 1

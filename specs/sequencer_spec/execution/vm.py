@@ -9,7 +9,7 @@ operations. Its access set lists the keys that it may read or write.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from typing import NamedTuple, TypeAlias
 
 from sequencer_spec.encoding import U64_MAX, encode
@@ -57,7 +57,14 @@ class Revert(Exception):
 class LegView:
     """One leg's view of a rollup's state, which enforces the leg's declared access set (A7)."""
 
-    def __init__(self, state: State, leg: Leg, bundle_id: Digest, index: int, vms: Mapping[RollupId, str]) -> None:
+    def __init__(
+        self,
+        state: MutableMapping[str, StateValue],
+        leg: Leg,
+        bundle_id: Digest,
+        index: int,
+        vms: Mapping[RollupId, str],
+    ) -> None:
         self.state = state
         self.rollup = leg.rollup
         self.signer = leg.signer
@@ -86,10 +93,9 @@ class LegView:
             raise Revert("ACCESS")
         if isinstance(value, int) and value > U64_MAX:
             raise Revert("OVERFLOW")
-        if value:
-            self.state[key] = value
-        else:
-            self.state.pop(key, None)
+        self.state[key] = value
+        if not value:
+            del self.state[key]
 
     def send(self, destination: RollupId, asset: str, to: Address, amount: int) -> None:
         """Add a message to the outbox. This needs no declared access, because no leg can read the outbox (A19)."""
@@ -227,6 +233,10 @@ def _run_set_exit(view: LegView, payee: bytes) -> None:
     view.write(f"exit/{view.signer.hex()}", payee)
 
 
+def _run_upload(view: LegView, size: int, offset: int) -> None:
+    """Do nothing, because a part is stored only once its bundle is about to commit (W8)."""
+
+
 def _run_withdraw(view: LegView, payee: bytes, amount: int) -> None:
     debit(view, "eth", amount)
     view.write(f"withdrawn/{payee.hex()}", view.amount(f"withdrawn/{payee.hex()}") + amount)
@@ -298,7 +308,7 @@ _TRANSFER: _Operations = {
 }
 _AMM: _Operations = {**_TRANSFER, "swap": (_run_swap, "aapi"), "add_liquidity": (_run_add_liquidity, "aapp")}
 OPERATIONS: Mapping[str, _Operations] = {
-    "system": {"pay": (_run_pay, "bp"), "set_exit": (_run_set_exit, "l")},
+    "system": {"pay": (_run_pay, "bp"), "set_exit": (_run_set_exit, "l"), "upload": (_run_upload, "ii")},
     "data": {},
     "key_value": _KEY_VALUE,
     "transfer": _TRANSFER,

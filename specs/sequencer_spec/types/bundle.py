@@ -198,3 +198,9 @@ class Bundle:
         """Whether this is an encrypted bundle (H4)."""
         leg = self.legs[0]
         return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "decrypt" for each in leg.operations[:1])
+
+    @property
+    def is_upload(self) -> bool:
+        """Whether this is a part of an upload (W8)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "upload" for each in leg.operations[:1])

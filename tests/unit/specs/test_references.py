@@ -10,7 +10,7 @@ from sequencer_spec.generators.requirements import read_sections
 from tests.support.repository import ROOT, get_sources, get_tracked
 
 DOCUMENTS = [name for name in get_tracked() if name.endswith(".md")]
-RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAIKBSH][1-4]?\db?(?![A-Za-z0-9])")  # P50 and P99 are percentiles.
+RULE_ID = re.compile(r"(?<![A-Za-z0-9])[GLPVCFTODREXAIKBSHW][1-4]?\db?(?![A-Za-z0-9])")  # P50 and P99 are percentiles.
 RULES = [section.id for section in read_sections() if RULE_ID.fullmatch(section.id)]
 
 

@@ -136,7 +136,7 @@ def _run_until(chain: _Chain, block: Json) -> Json:
         "published": [
             {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
             for leg in legs
-            for entry in (() if leg.gas else leg.entries)
+            for entry in (() if leg.gas or leg.rollup == SYSTEM_NAMESPACE else leg.entries)
         ],
         "changes": _find_changes(states, chain.render_states()),
         "resolved_heights": [entry.resolved_height for entry in executed[-1].exec_entries],
@@ -200,6 +200,7 @@ _SUBJECTS = (
     "limits",
     "messages",
     "operations",
+    "security",
     "staking",
     "timeouts",
     "wrappers",

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.items.assets import sum_assets
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import CheckedItem
@@ -26,6 +27,8 @@ class AssetChecker(LogObserver):
         super().__init__(history, check)
         self._conserved = allocation.get_conserved()
         self._held = Counter({(rollup, asset): total for rollup, asset, _, total in self._conserved})
+        for rollup in (each for each in history.genesis.rollups if each.is_secured):
+            self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
         self._in_outbox: Counter[tuple[RollupId, str]] = Counter()
         """The part of `_held` that has been sent but not yet delivered."""
 

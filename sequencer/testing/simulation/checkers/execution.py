@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING
 
+from sequencer.execution.staking.genesis import map_genesis_bonds
 from sequencer.execution.staking.ledger import read_amount, read_stake
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.protocol.chain.block import BlockHeader
@@ -148,7 +149,9 @@ class AtomicityChecker(Observer):
         bundles: Mapping[Digest, Bundle],
         get_marker: Callable[[Digest], str | None],
         counts: Counter[str],
+        reference: ReferenceInterpreter,
     ) -> None:
+        self._uploads = reference.uploads
         self._history = history
         self._assets = assets
         self._bundles = bundles
@@ -158,6 +161,7 @@ class AtomicityChecker(Observer):
         genesis = history.genesis
         self._initial_fee_total = sum(amount for _, amount in genesis.fee_balances)
         self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
+        self._initial_fee_total += sum(map_genesis_bonds(genesis).values())
         self._accounts = {*dict(genesis.fee_balances), *(each.account for each in genesis.committee.validators)}
         self._fees: dict[Digest, int] = {}
         """The fee that each item has burned or, while it is pending, reserved."""
@@ -197,10 +201,11 @@ class AtomicityChecker(Observer):
         self._assets.check_balances(engine)
         read = engine.get_system_value
         slashings = read_slashings(read, 0, read_amount(read, SLASHINGS_KEY))
-        accounts = self._accounts.union(each.accuser for each in slashings)
+        accounts = self._accounts.union(each.accuser for each in slashings if each.accuser is not None)
         stakes = (read_stake(read, account) for account in accounts)
         fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
         fee_total += sum(each.amount - each.reward for each in slashings)
+        fee_total += read_amount(read, "upload_deposits") + self._uploads.forfeited
         genesis = self._history.genesis
         for rollup in count(genesis.rollups[-1].id + 1):
             if not isinstance(listing := read(make_listing_key(rollup)), bytes):

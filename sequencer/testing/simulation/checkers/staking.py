@@ -15,6 +15,7 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND
+from sequencer_spec.execution.staking import Stake
 
 SLASHED_WITHIN_US = 15 * SECOND
 """At the end of a run, every equivocation that has been proven for this long must have been punished."""
@@ -81,7 +82,8 @@ class StakingChecker(Observer):
                 history.report_shared("I24", 0, f"{detail}, but it was not slashed")
 
     def _list_slashed(self) -> set[Address]:
-        return {account for account, stake in self._reference.staking.stakes.items() if stake.is_slashed}
+        staking = self._reference.staking
+        return {account for account in staking.validators if staking.stakes.get(account, Stake()).is_slashed}
 
     def count_changes(self) -> Counter[str]:
         """Return how often validators joined, left, changed keys or hosts, and were slashed, jailed or unjailed."""

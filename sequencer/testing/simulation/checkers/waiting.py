@@ -55,7 +55,7 @@ class WaitChecker(LogObserver):
                 self._report(item_id, "outlived its deadline")
 
     def _add(self, item: Bundle | CrossRollupMessage) -> None:
-        causes: set[Digest] = set()
+        causes, secured = set[Digest](), self._reference.secured.keys()
         if isinstance(item, Bundle):
             access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps
             if item.decide_within:
@@ -63,10 +63,11 @@ class WaitChecker(LogObserver):
                 self._deadlines[item.id] = self._height + item.decide_within
             elif item.no_wait:
                 self._report(item.id, "waits despite no_wait")
-            elif not deps:
+            elif not deps and secured.isdisjoint(access):  # An escape waits for the deadlines of its ancestors.
                 self._deadlines[item.id] = self._height + self._max_blocked
         else:
             access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
+        access |= dict.fromkeys(secured & access.keys())
         for other, wait in self._waits.items():
             shared = access.keys() & wait.access.keys()
             if other in deps or any(_conflicts(access[rollup], wait.access[rollup]) for rollup in shared):

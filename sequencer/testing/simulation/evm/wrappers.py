@@ -62,7 +62,8 @@ class WrapperClients(Observer):
         self._counts = counts
         self._rules = workload.genesis.item_rules
         self._embedded = list(self._rules.evm_rollups.values())
-        self._external = [rollup for rollup in self._rules.chain_ids if rollup not in self._embedded]
+        others = (*self._embedded, *self._rules.securities)
+        self._external = [rollup for rollup in self._rules.chain_ids if rollup not in others]
         self._kinds: dict[Digest, str] = {}
         """The undecided wrappers."""
 

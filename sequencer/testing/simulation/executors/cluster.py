@@ -15,7 +15,9 @@ from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.clients import Clients
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
-from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER
+from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS
+from sequencer.testing.simulation.reference import VMS, ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Environment
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -31,7 +33,10 @@ def draw_executor_behaviour(seed: str) -> str:
 
 
 class ExecutorCluster:
-    """One node for each executor in the genesis and each one that joins later, numbered after the validators."""
+    """One node for each executor in the genesis and each one that joins later, numbered after the validators.
+
+    The watcher of an optimistic rollup is the last of them.
+    """
 
     def __init__(
         self,
@@ -44,13 +49,14 @@ class ExecutorCluster:
         newcomers: Sequence[ExecutorIdentity] = (),
     ) -> None:
         self._behaviour = draw_executor_behaviour(environment.seed)
+        self.seat_behaviour = random.Random(f"{environment.seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))
+        """That of the optimistic rollup's first two seats."""
         self.nodes: list[Executor] = []
         observers = Observers()
         self._add_nodes(replace(environment, observer=observers), scheme, history, newcomers)
+        seated = self.nodes[:-1] if history.genesis.item_rules.securities else self.nodes
         for node in self.nodes:
-            node.others = [
-                each for each in self.nodes if each is not node and each.identity.rollup == node.identity.rollup
-            ]
+            node.others = [each for each in seated if each is not node and each.identity.rollup == node.identity.rollup]
         self.checker = ExecutorChecker(history, reference, clients, self.nodes)
         self.recovery = RecoveryChecker(
             history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts
@@ -66,26 +72,34 @@ class ExecutorCluster:
         newcomers: Sequence[ExecutorIdentity],
     ) -> None:
         genesis, rng = history.genesis, random.Random(f"{environment.seed}/executors")
-        follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item)
+        follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
+            if rollup.is_secured:
+                faulty = (SEAT_BEHAVIOURS[self.seat_behaviour],) * 2
             for position, member in enumerate(rollup.executors):
-                config = replace(
-                    follower, executor=ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name))
-                )
                 kind = faulty[position] if position < len(faulty) else Executor
+                identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), kind is Executor)
+                config = replace(follower, executor=identity)
                 index = environment.network.validators + len(self.nodes)
                 self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
-        for identity in newcomers:
+        watcher = ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))
+        for identity in (*newcomers, watcher) if genesis.item_rules.securities else newcomers:
             index = environment.network.validators + len(self.nodes)
             self.nodes.append(Executor(environment, replace(follower, executor=identity), index, 0))
 
     @property
     def enabled(self) -> tuple[str, ...]:
         """The name of the faulty behaviour, if the run has one."""
-        return (self._behaviour,) if self.nodes and EXECUTOR_BEHAVIOURS[self._behaviour] else ()
+        has_rollup = any(node.identity.rollup == EXTERNAL_ROLLUP for node in self.nodes)
+        return (self._behaviour,) if has_rollup and EXECUTOR_BEHAVIOURS[self._behaviour] else ()
 
     @property
     def fired(self) -> Counter[str]:
-        """How often that behaviour departed from the protocol."""
-        return Counter({self._behaviour: sum(node.deviations for node in self.nodes)})
+        """How often that behaviour and that of the optimistic rollup's seats departed from the protocol."""
+        counts = Counter[str]()
+        for node in self.nodes:
+            counts[self.seat_behaviour if node.identity.rollup == OPTIMISTIC_ROLLUP else self._behaviour] += (
+                node.deviations
+            )
+        return counts

@@ -13,6 +13,7 @@ from sequencer_spec.generators.execution import (
     inbox,
     operations,
     outcomes,
+    security,
     staking,
     waiting,
     wrappers,
@@ -66,6 +67,12 @@ HANDLERS = [
         f"Wrappers and mixed bundles, whose code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         wrappers.WRAPPERS.list_cases,
+    ),
+    Handler(
+        "execution_security",
+        f"Optimistic rollups. Their Ethereum code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        security.SECURITY.list_cases,
     ),
     Handler(
         "execution_encrypted",

@@ -8,6 +8,7 @@ from dataclasses import replace
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.generators.case import Case, to_hex
 from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, balance, make_genesis, make_rollup
+from sequencer_spec.generators.execution.security import make_secured_genesis
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import list_validators
 from sequencer_spec.types.genesis import Genesis
@@ -25,6 +26,12 @@ def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
     """Return a genesis whose embedded rollups hold 12,100 usd, and whose external rollup has this state."""
     genesis = make_genesis()
     return replace(genesis, rollups=(*genesis.rollups, make_rollup(9, "extra", vm, state, executors=1)))
+
+
+def _fund_secured_evm() -> Genesis:
+    genesis, funded = make_secured_genesis(has_evm=True, has_l1=True), make_secured_genesis(has_evm=True)
+    rollups = (funded.get_rollup(each.id) if each.is_secured and each.chain_id else each for each in genesis.rollups)
+    return replace(genesis, rollups=tuple(rollups))
 
 
 def list_cases() -> Iterator[Case]:
@@ -47,6 +54,14 @@ def list_cases() -> Iterator[Case]:
         ("a key under outbox/ is invalid", "A19.5", _add_rollup({"outbox/00": b"1"}), False),
         ("a network with an L1 and no ether is valid", "B5.4", make_genesis(has_l1=True), True),
         ("a network with an L1 and ether is invalid", "B5.4", add_l1(make_genesis()), False),
+        ("secured rollups start with bonds and roots", "W5.1 W14.1", make_secured_genesis(True, has_l1=True), True),
+        ("a secured EVM rollup with an L1 and ether is invalid", "W14.1", _fund_secured_evm(), False),
+        (
+            "bonds count towards the total of fee units",
+            "W5.1",
+            make_secured_genesis(fee_balances={ALICE: U64_MAX - _STAKE}),
+            False,
+        ),
         ("a key under withdrawn/ is invalid", "S10.3", _add_rollup({"withdrawn/00": 1}), False),
         ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
     ):

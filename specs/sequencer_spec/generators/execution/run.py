@@ -12,9 +12,9 @@ from sequencer_spec.execution.commitment import (
     list_execution_entries,
     list_unresolved,
 )
-from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.executor import Executor
 from sequencer_spec.execution.interpreter import Decision
+from sequencer_spec.execution.security.interpreter import SecuredInterpreter
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
@@ -71,7 +71,7 @@ class Chain:
     """The specification's state, and the commitment of the latest block."""
 
     def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
-        self.interpreter = EthereumInterpreter(genesis)
+        self.interpreter = SecuredInterpreter(genesis)
         self.header = genesis.header
         self.commitment = compute_commitment(self.interpreter, self.header, ZERO_DIGEST)
         self.executor = None if executes is None else Executor(self.interpreter, executes)
@@ -185,7 +185,7 @@ def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json
 
 
 def _render_executor(
-    interpreter: EthereumInterpreter, rollup: RollupId, certificates: list[ExecutorCertificate]
+    interpreter: SecuredInterpreter, rollup: RollupId, certificates: list[ExecutorCertificate]
 ) -> Json:
     disputes: list[Json] = []
     for certificate in certificates:

@@ -44,7 +44,7 @@ ONE, TWO, REMOTE, CLIENT = 8, 9, 10, 11
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
 
 
-def _make_genesis(is_full: bool = False, has_l1: bool = False, **parameters: Any) -> Genesis:
+def make_ethereum_genesis(is_full: bool = False, has_l1: bool = False, **parameters: Any) -> Genesis:
     """Add the Ethereum rollups, on which Alice is rich and Carol has code. With `is_full`, they have no room."""
     alice, carol = (make_transaction(name).sender for name in ("alice", "carol"))
     state = {f"a/{alice.hex()}": Account(0, 10**18).to_bytes()}
@@ -62,24 +62,28 @@ def _make_genesis(is_full: bool = False, has_l1: bool = False, **parameters: Any
     return replace(genesis, rollups=(*genesis.rollups, *rollups))
 
 
-def _pay(rollup: RollupId, nonce: int = 0, **changes: Any) -> Transaction:
+def pay(rollup: RollupId, nonce: int = 0, **changes: Any) -> Transaction:
+    """Return an unsigned ether transfer of Alice."""
     return make_transaction(**{"chain_id": 900 + rollup, "nonce": nonce, **changes})
 
 
 def _revert(rollup: RollupId, nonce: int = 0) -> Transaction:
-    return _pay(rollup, nonce, to=MARKER_CONTRACT, data=fill(1) + b"!", gas=60_000)
+    return pay(rollup, nonce, to=MARKER_CONTRACT, data=fill(1) + b"!", gas=60_000)
 
 
-def _make_message(destination: RollupId, topic: int = 0, payload: bytes = b"x") -> Message:
+def make_message(destination: RollupId, topic: int = 0, payload: bytes = b"x") -> Message:
+    """Return a mailbox message."""
     return Message(bytes(20), 900 + destination, bytes(20), fill(topic), payload)
 
 
-def _send(rollup: RollupId, message: Message, nonce: int = 0) -> Transaction:
-    return _pay(rollup, nonce, to=MAILBOX_ADDRESS, data=encode_send(900 + rollup, message))
+def send_message(rollup: RollupId, message: Message, nonce: int = 0) -> Transaction:
+    """Return a call with which the mailbox sends the message."""
+    return pay(rollup, nonce, to=MAILBOX_ADDRESS, data=encode_send(900 + rollup, message))
 
 
-def _take(source: RollupId, message: Message, nonce: int = 0) -> Transaction:
-    return _pay(message.chain_id - 900, nonce, to=MAILBOX_ADDRESS, data=encode_take(900 + source, message))
+def take_message(source: RollupId, message: Message, nonce: int = 0) -> Transaction:
+    """Return a call with which the mailbox takes the message."""
+    return pay(message.chain_id - 900, nonce, to=MAILBOX_ADDRESS, data=encode_take(900 + source, message))
 
 
 def _make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg:
@@ -87,7 +91,8 @@ def _make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Le
     return leg(rollup, op("transact", sum(each.gas for each in signed)), entries=[each.raw for each in signed])
 
 
-def _publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
+def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
+    """Add a plain wrapper on the external EVM rollup."""
     return s.bundle(_make_plain_leg(*transactions), **options)
 
 
@@ -114,40 +119,41 @@ def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
     return s.bundle(*legs, **{"within": 20 * is_external, "undeclared": range(12), **options})
 
 
-def _wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
+def wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
+    """Add a wrapper that is not plain."""
     binding = {name: options.pop(name) for name in ("messages", "until") if name in options}
     return _add(s, _bind(s, *parts, **binding), **options)
 
 
-WRAPPERS = Suite(_make_genesis, executes=REMOTE)
+WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
 
 
 @WRAPPERS.case("a leg must have the format of its rollup, and kind 7 is the only form of embedded legs", "A36.1")
 def _(s: Scenario) -> None:
     _add(s, [put(REMOTE)], expect="UNKNOWN_ROLLUP")
-    _add(s, [_make_plain_leg(_pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
-    _add(s, [_make_plain_leg(_pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
-    _wrap(s, _pay(ONE), _pay(TWO), expect="UNKNOWN_ROLLUP")
+    _add(s, [_make_plain_leg(pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
+    _add(s, [_make_plain_leg(pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
+    wrap(s, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
 
 
 @WRAPPERS.case("the checks of each transaction in a plain wrapper", "A36.2")
 def _(s: Scenario) -> None:
-    valid = _pay(REMOTE)
-    _publish(s, valid, _pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
+    valid = pay(REMOTE)
+    publish(s, valid, pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
     s.bundle(leg(REMOTE, op("transact", 1), entries=[b"\2"]), expect="MALFORMED")
     s.bundle(_make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=CLIENT), expect="MALFORMED")
-    _publish(s, valid, _pay(CLIENT), expect="WRONG_CHAIN")
-    _publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
+    publish(s, valid, pay(CLIENT), expect="WRONG_CHAIN")
+    publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
     cheap = {"max_fee": MIN_BASE_FEE - 1, "priority_fee": 0}
-    _publish(s, _pay(REMOTE, **cheap), expect="UNDERPRICED")
+    publish(s, pay(REMOTE, **cheap), expect="UNDERPRICED")
     for address in (MARKER_ADDRESS, PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
-        _publish(s, valid, _pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
-    s.bundle(_make_plain_leg(_pay(CLIENT, **cheap), rollup=CLIENT))
+        publish(s, valid, pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
+    s.bundle(_make_plain_leg(pay(CLIENT, **cheap), rollup=CLIENT))
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
 def _(s: Scenario) -> None:
-    plain = _make_plain_leg(_pay(REMOTE))
+    plain = _make_plain_leg(pay(REMOTE))
     for changes in ({"signer": BOB}, {"access": ()}, {"operations": (op("transact", 49_999),)}):
         s.bundle(replace(plain, **changes), expect="MALFORMED")
     s.bundle(plain, DECLARED_PUT, expect="MALFORMED")
@@ -157,7 +163,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36.2")
 def _(s: Scenario) -> None:
-    first, second, third = _bind(s, _pay(REMOTE), _pay(ONE), DECLARED_PUT)
+    first, second, third = _bind(s, pay(REMOTE), pay(ONE), DECLARED_PUT)
     for changes in ({"signer": BOB}, {"access": ()}, {"conditions": (TimeWindow(0, 1_000_000),)}):
         _add(s, [replace(first, **changes), second, third], expect="MALFORMED")
     _add(s, [first, replace(second, access=None), third], expect="MALFORMED")
@@ -165,65 +171,65 @@ def _(s: Scenario) -> None:
     for legs in ([first, second], [second, first, third], [third, first, second], [first, second, third, third]):
         _add(s, legs, expect="BAD_BINDING")
     _add(s, [first, second, replace(third, signer=BOB)], expect="BAD_BINDING")
-    _wrap(s, _pay(REMOTE), _pay(REMOTE, 2), expect="BAD_BINDING")
+    wrap(s, pay(REMOTE), pay(REMOTE, 2), expect="BAD_BINDING")
     _add(s, [first, second, third], within=0, expect="BAD_DECIDE_WITHIN")
-    _wrap(s, _pay(ONE), leg(ALPHA, op("set", "kv/a", ref(0, "value"))), expect="BAD_REFERENCE")
+    wrap(s, pay(ONE), leg(ALPHA, op("set", "kv/a", ref(0, "value"))), expect="BAD_REFERENCE")
 
 
 @WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a client rollup", "A36.2")
 def _(s: Scenario) -> None:
-    message, parts = _make_message(CLIENT, payload=bytes(33)), (_pay(REMOTE), _pay(CLIENT))
-    many = [_make_message(REMOTE, topic) for topic in range(17)]
-    for messages in ({1: [message]}, {0: [_make_message(ONE)]}, {0: [message]}):
-        _wrap(s, *parts, messages=messages, expect="MALFORMED")
+    message, parts = make_message(CLIENT, payload=bytes(33)), (pay(REMOTE), pay(CLIENT))
+    many = [make_message(REMOTE, topic) for topic in range(17)]
+    for messages in ({1: [message]}, {0: [make_message(ONE)]}, {0: [message]}):
+        wrap(s, *parts, messages=messages, expect="MALFORMED")
     for declared in (many, [many[0], many[0]._replace(payload=b"y")]):
-        _wrap(s, *reversed(parts), messages={0: declared}, expect="MALFORMED")
+        wrap(s, *reversed(parts), messages={0: declared}, expect="MALFORMED")
     first, second = _bind(s, *parts, messages={0: [message]})
     _add(s, [first, replace(second, operations=(op("transact", 170_000),))], expect="PENDING")
-    first, second = _bind(s, *reversed(parts), messages={0: [_make_message(REMOTE)]})
+    first, second = _bind(s, *reversed(parts), messages={0: [make_message(REMOTE)]})
     _add(s, [first, second], expect="MALFORMED")
     _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
 
 
 @WRAPPERS.case("a timeout suspends a client rollup that has had its assumption for 2 s", "A13.1")
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(CLIENT), within=6, expect="TIMEOUT:client")
+    wrap(s, pay(CLIENT), within=6, expect="TIMEOUT:client")
     s.advance(7)
-    _wrap(s, _pay(CLIENT), expect="SUSPENDED:client")
+    wrap(s, pay(CLIENT), expect="SUSPENDED:client")
 
 
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(REMOTE, gas=8_000_000), deps=[fill(1)], expect="DEP:*")
-    _publish(s, _pay(REMOTE, gas=388_608))
-    _publish(s, _pay(REMOTE, 1), expect="GAS_FULL")
-    _wrap(s, _pay(CLIENT), _pay(REMOTE, 1), expect="GAS_FULL")
+    wrap(s, pay(REMOTE, gas=8_000_000), deps=[fill(1)], expect="DEP:*")
+    publish(s, pay(REMOTE, gas=388_608))
+    publish(s, pay(REMOTE, 1), expect="GAS_FULL")
+    wrap(s, pay(CLIENT), pay(REMOTE, 1), expect="GAS_FULL")
     s.advance()
-    _publish(s, _pay(REMOTE, 1))
+    publish(s, pay(REMOTE, 1))
 
 
 @WRAPPERS.case("a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension", "A36.6 A47.3")
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
-    plain = _publish(s, _pay(REMOTE, value=1), at=7)
+    wrap(s, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
+    plain = publish(s, pay(REMOTE, value=1), at=7)
     s.yes(plain, REMOTE, expect="STALE")
     s.advance(3, restart=True)
     s.advance(4)
-    _wrap(s, _pay(REMOTE, 1), expect="SUSPENDED:remote")
-    _publish(s, _pay(REMOTE, 1), at=8)
+    wrap(s, pay(REMOTE, 1), expect="SUSPENDED:remote")
+    publish(s, pay(REMOTE, 1), at=8)
 
 
 @WRAPPERS.case("each valid plain transaction is a block, and the others are skipped", "A47.3")
 def _(s: Scenario) -> None:
-    invalid = _pay(REMOTE, 1), _pay(REMOTE, value=10**18), _pay(REMOTE, 1, sender="carol")
+    invalid = pay(REMOTE, 1), pay(REMOTE, value=10**18), pay(REMOTE, 1, sender="carol")
     delegation = make_delegation(authorize(chain_id=910), chain_id=910, nonce=3)
-    valid = _pay(REMOTE), _revert(REMOTE, 1), _send(REMOTE, _make_message(ONE), 2), delegation
-    _publish(s, *invalid, valid[0], *valid)
+    valid = pay(REMOTE), _revert(REMOTE, 1), send_message(REMOTE, make_message(ONE), 2), delegation
+    publish(s, *invalid, valid[0], *valid)
 
 
 @WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
 def _(s: Scenario) -> None:
-    legs = _bind(s, _pay(REMOTE), _pay(CLIENT), _pay(REMOTE, 1))
+    legs = _bind(s, pay(REMOTE), pay(CLIENT), pay(REMOTE, 1))
     first, second = _add(s, legs), _add(s, legs, expect="NO:remote:NONCE@legs[0]")
     s.advance(restart=True)
     s.yes(first, CLIENT)
@@ -234,65 +240,72 @@ def _(s: Scenario) -> None:
 @WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1")
 def _(s: Scenario) -> None:
     for transaction, code in (
-        (_pay(REMOTE, 5, sender="carol"), "NOT_EOA"),
-        (_pay(REMOTE, 5, value=10**18), "NONCE"),
-        (_pay(REMOTE, value=10**18), "INSUFFICIENT"),
+        (pay(REMOTE, 5, sender="carol"), "NOT_EOA"),
+        (pay(REMOTE, 5, value=10**18), "NONCE"),
+        (pay(REMOTE, value=10**18), "INSUFFICIENT"),
         (_revert(REMOTE), "REVERT"),
         (replace(_revert(REMOTE), gas=30_000), "HALT"),
     ):
-        s.no(_wrap(s, _pay(CLIENT), transaction, expect=f"NO:remote:{code}@legs[1]"), REMOTE, f"{code}@legs[1]")
+        s.no(wrap(s, pay(CLIENT), transaction, expect=f"NO:remote:{code}@legs[1]"), REMOTE, f"{code}@legs[1]")
     s.advance(2)
     reason = "OUTSIDE_TIMES@legs[0].conditions[0]"
-    s.no(_wrap(s, _pay(REMOTE), until=2, expect=f"NO:remote:{reason}"), REMOTE, reason)
+    s.no(wrap(s, pay(REMOTE), until=2, expect=f"NO:remote:{reason}"), REMOTE, reason)
 
 
 @WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36.7 A36.8 A48.2")
 def _(s: Scenario) -> None:
-    there, back = _make_message(REMOTE), _make_message(ONE)
-    parts = _send(ONE, there), _take(ONE, there), _send(REMOTE, back, 1), _take(REMOTE, back, 1)
-    s.yes(_wrap(s, *parts, messages={0: [there], 2: [back]}), REMOTE)
+    there, back = make_message(REMOTE), make_message(ONE)
+    parts = (
+        send_message(ONE, there),
+        take_message(ONE, there),
+        send_message(REMOTE, back, 1),
+        take_message(REMOTE, back, 1),
+    )
+    s.yes(wrap(s, *parts, messages={0: [there], 2: [back]}), REMOTE)
 
 
 @WRAPPERS.case("a message that is forged, changed, omitted or left untaken aborts", "A36.7 A36.8")
 def _(s: Scenario) -> None:
-    message, incoming = _make_message(ONE), _make_message(REMOTE)
+    message, incoming = make_message(ONE), make_message(REMOTE)
     for sender, declared in (
-        (_pay(REMOTE), [message]),
-        (_send(REMOTE, message), [message._replace(payload=b"y")]),
-        (_send(REMOTE, message), []),
-        (replace(_send(TWO, message), chain_id=910), [message]),  # It names another source chain.
+        (pay(REMOTE), [message]),
+        (send_message(REMOTE, message), [message._replace(payload=b"y")]),
+        (send_message(REMOTE, message), []),
+        (replace(send_message(TWO, message), chain_id=910), [message]),  # It names another source chain.
     ):
-        bundle = _wrap(s, sender, _take(REMOTE, message), messages={0: declared}, expect="NO:remote:MESSAGE_MISMATCH*")
+        bundle = wrap(
+            s, sender, take_message(REMOTE, message), messages={0: declared}, expect="NO:remote:MESSAGE_MISMATCH*"
+        )
         s.no(bundle, REMOTE, "MESSAGE_MISMATCH@legs[0]")
-    bundle = _wrap(s, _send(ONE, incoming), _pay(REMOTE), messages={0: [incoming]}, expect="NO:remote:UNTAKEN*")
+    bundle = wrap(s, send_message(ONE, incoming), pay(REMOTE), messages={0: [incoming]}, expect="NO:remote:UNTAKEN*")
     s.no(bundle, REMOTE, "UNTAKEN_MESSAGE@legs[0]")
-    parts = _send(REMOTE, message), _take(TWO, message)
-    s.yes(_wrap(s, *parts, messages={0: [message]}, expect="NO:one:UNTAKEN_MESSAGE@legs[0]"), REMOTE)
+    parts = send_message(REMOTE, message), take_message(TWO, message)
+    s.yes(wrap(s, *parts, messages={0: [message]}, expect="NO:one:UNTAKEN_MESSAGE@legs[0]"), REMOTE)
 
 
 @WRAPPERS.case("a mixed bundle on embedded rollups commits before the next item, and can make calls", "A48.2 A48.4")
 def _(s: Scenario) -> None:
-    call = _pay(ONE, to=CALLS_ADDRESS, data=encode_crossing(900 + TWO, fill(1)), gas=90_000, value=0)
-    _wrap(s, call, put(ALPHA), leg(FEED, entries=[b"data"]), at=1)
+    call = pay(ONE, to=CALLS_ADDRESS, data=encode_crossing(900 + TWO, fill(1)), gas=90_000, value=0)
+    wrap(s, call, put(ALPHA), leg(FEED, entries=[b"data"]), at=1)
 
 
 @WRAPPERS.case("any failing leg of a mixed bundle undoes all, and uses no nonce", "A48.2 A48.5")
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(ONE), fail(ALPHA), expect="NO:alpha:*")
-    _wrap(s, _pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
-    s.no(_wrap(s, _pay(ONE), _revert(REMOTE), DECLARED_PUT, expect="NO:remote:*"), REMOTE, "REVERT@legs[1]")
-    s.yes(_wrap(s, _revert(ONE), _pay(REMOTE), DECLARED_PUT, expect="NO:one:REVERT@legs[0]"), REMOTE)
+    wrap(s, pay(ONE), fail(ALPHA), expect="NO:alpha:*")
+    wrap(s, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+    s.no(wrap(s, pay(ONE), _revert(REMOTE), DECLARED_PUT, expect="NO:remote:*"), REMOTE, "REVERT@legs[1]")
+    s.yes(wrap(s, _revert(ONE), pay(REMOTE), DECLARED_PUT, expect="NO:one:REVERT@legs[0]"), REMOTE)
     burn, mint = leg(DELTA, op("burn", "usd", 5_000)), leg(ALPHA, op("mint", "usd", ALICE, 5_000), access={})
     mint = replace(mint, access=((f"balance/usd/{ALICE.hex()}", WRITE),))
-    s.yes(_wrap(s, _pay(ONE), burn, mint, expect="RESERVE:delta"), is_false=True)
-    s.yes(_wrap(s, _pay(ONE), _pay(REMOTE), DECLARED_PUT), REMOTE)
+    s.yes(wrap(s, pay(ONE), burn, mint, expect="RESERVE:delta"), is_false=True)
+    s.yes(wrap(s, pay(ONE), pay(REMOTE), DECLARED_PUT), REMOTE)
 
 
 @WRAPPERS.case("the EVM legs of a mixed bundle see the state and the time of its decision", "A48.2 A48.4")
 def _(s: Scenario) -> None:
-    overtaken = _wrap(s, _pay(ONE), _pay(REMOTE), expect="NO:one:NONCE@legs[0]")
-    late = _wrap(s, _pay(TWO), _pay(REMOTE), until=2, expect="NO:two:OUTSIDE_TIMES@legs[0].conditions[0]")
-    s.add(encode((7, EvmTerms(), [sign_as_sender(_pay(ONE)).raw])), "a plain transaction with the same nonce")
+    overtaken = wrap(s, pay(ONE), pay(REMOTE), expect="NO:one:NONCE@legs[0]")
+    late = wrap(s, pay(TWO), pay(REMOTE), until=2, expect="NO:two:OUTSIDE_TIMES@legs[0].conditions[0]")
+    s.add(encode((7, EvmTerms(), [sign_as_sender(pay(ONE)).raw])), "a plain transaction with the same nonce")
     s.advance(2, restart=True)
     s.yes(overtaken, REMOTE)
     s.yes(late, REMOTE)
@@ -301,27 +314,27 @@ def _(s: Scenario) -> None:
 @WRAPPERS.case("a mixed bundle waits at most for the blocking limit, and a timeout can release one", "A48.1 A48.4")
 def _(s: Scenario) -> None:
     dep = s.bundle(put(DELTA), within=100, expect="PENDING")
-    _wrap(s, _pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=11)
-    _wrap(s, _pay(ONE), _pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
-    _wrap(s, _pay(ONE), put(ALPHA), at=11)
+    wrap(s, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=11)
+    wrap(s, pay(ONE), pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
+    wrap(s, pay(ONE), put(ALPHA), at=11)
     s.advance(10)
 
 
 @WRAPPERS.case("a mixed bundle aborts if an EVM rollup has no room", "A48.3 A48.5", is_full=True)
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(ONE), put(ALPHA), expect="STATE_FULL")
+    wrap(s, pay(ONE), put(ALPHA), expect="STATE_FULL")
 
 
 @WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=104_000)
 def _(s: Scenario) -> None:
-    _wrap(s, _pay(ONE), _pay(REMOTE), expect="PENDING")
-    _wrap(s, _pay(ONE), put(ALPHA), expect="PENDING_FULL")
-    _wrap(s, _pay(TWO), put(ALPHA))
+    wrap(s, pay(ONE), pay(REMOTE), expect="PENDING")
+    wrap(s, pay(ONE), put(ALPHA), expect="PENDING_FULL")
+    wrap(s, pay(TWO), put(ALPHA))
 
 
 @WRAPPERS.case("a wrapper can be forced unless it is mixed or declares too much gas", "A36", has_l1=True)
 def _(s: Scenario) -> None:
     with s.segment():
-        _publish(s, _pay(REMOTE))
-        _publish(s, _pay(REMOTE, 1, gas=500_001), expect="OVERSIZE")
-        _wrap(s, _pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
+        publish(s, pay(REMOTE))
+        publish(s, pay(REMOTE, 1, gas=500_001), expect="OVERSIZE")
+        wrap(s, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")

@@ -1,0 +1,115 @@
+"""The dishonest seats of an optimistic rollup. Two of them behave alike, which suffices to certify anything."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer.protocol.chain.rollup_state import StateOffer
+from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
+from sequencer.protocol.items.attestation import Assertion, Attestation, ExecutorVote, Verdict, VerdictAttestation
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
+from sequencer.protocol.primitives import Height
+from sequencer.testing.byzantine.faulty_executor import falsify
+from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
+from sequencer.testing.simulation.optimistic.allocation import PAYEE
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND
+from sequencer.testing.simulation.workload import ASSETS
+
+REACTION_US = 12 * SECOND
+"""After the faults have ended, a watcher needs at most this long to catch up and to get its challenge ordered."""
+
+
+class _DishonestSeat(LyingExecutor):
+    def offer_state(self, height: Height) -> tuple[StateOffer, bytes] | None:
+        """Offer the true state. A false one could frame the honest seat, which is a stated limit of the guarantee."""
+        return Executor.offer_state(self, height)
+
+
+class LeavingSeat(Executor):
+    """Signs only true results, but its account unbonds early, after which its signatures do not count."""
+
+
+class YesForger(_DishonestSeat):
+    """Approves bundles that fail."""
+
+    verdict = Verdict.NO
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        is_target = isinstance(attestation, VerdictAttestation) and attestation.verdict is self.verdict
+        return falsify(attestation) if is_target else attestation
+
+
+class NoForger(YesForger):
+    """Refuses bundles that succeed."""
+
+    verdict = Verdict.YES
+
+
+class ExportForger(_DishonestSeat):
+    """Asserts an export that no step has made, once the window would outlast the faults."""
+
+    def forge(self, attestation: Attestation) -> Attestation:
+        window_us = self.config.genesis.parameters.challenge_ms * MILLISECOND
+        if not isinstance(attestation, Assertion) or self._scheduler.now_us + window_us < HEAL_US + REACTION_US:
+            return attestation
+        results = list(attestation.results)
+        index = attestation.segment % len(results)
+        results[index] = self.forge_result(attestation, index)
+        return replace(attestation, results=tuple(results))
+
+    def forge_result(self, assertion: Assertion, index: int) -> StepResult:
+        """Return the false result of one step."""
+        genesis, origin = self.config.genesis, (assertion.start_root, 0, 0)
+        if genesis.l1 is None:
+            thief = next(key for key, _ in genesis.rollups[0].state).rpartition("/")[2]
+            transfer = genesis.rollups[0].id, ASSETS[0], bytes.fromhex(thief), bytes.fromhex(thief), 1_000
+        else:
+            transfer = L1_DESTINATION, ETHER, bytes(32), PAYEE.rjust(32, b"\0"), MIN_WITHDRAWAL_GWEI
+        return Applied(assertion.get_root(index + 1), CrossRollupMessage(assertion.rollup, *transfer, *origin))
+
+
+class RootForger(ExportForger):
+    """Asserts a false root."""
+
+    def forge_result(self, assertion: Assertion, index: int) -> StepResult:
+        return Applied(assertion.get_root(index + 1)[::-1])
+
+
+class VoidForger(ExportForger):
+    """Asserts that a step is void, which would slash the signers of its YES."""
+
+    def forge_result(self, assertion: Assertion, index: int) -> StepResult:
+        assert self.replica is not None
+        steps = self.replica.engine.get_step_log(assertion.rollup).segments.get(assertion.segment, [])
+        return Void(steps[index].step.item_id if len(steps) == len(assertion.results) else assertion.start_root)
+
+
+class RepeatingForger(ExportForger):
+    """Goes on asserting after its first lie, which a correct replica would wait to see dropped."""
+
+    def _on_store_execution(self, effect: StoreExecution) -> None:
+        super()._on_store_execution(effect)
+        assert self.replica is not None
+        engine, rollup = self.replica.engine, self.identity.rollup
+        log, context = engine.get_step_log(rollup), engine.make_security_context(rollup)
+        if log.fraud is not None and (number := context.progress.asserted) < context.progress.closed:
+            true = log.make_assertion(rollup, log.fraud.height, number, len(context.get_segment(number).steps))
+            if true is not None:  # `_on_publish_votes` forges and signs it.
+                self._on_publish_votes(PublishExecutorVotes((ExecutorVote(true, self.identity.index, bytes(64)),)))
+
+
+SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
+    "honest_seats": Executor,
+    "silent_seats": DeadExecutor,
+    "leaving_seats": LeavingSeat,
+    "false_yes": YesForger,
+    "false_no": NoForger,
+    "forged_exports": ExportForger,
+    "false_roots": RootForger,
+    "false_voids": VoidForger,
+    "self_challenge": RepeatingForger,
+    "unbonding_thieves": ExportForger,
+}
+"""Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them."""

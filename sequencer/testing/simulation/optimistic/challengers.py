@@ -1,0 +1,56 @@
+"""Challenges that dishonest accounts send, built from the steps that the reference interpreter has run (W12)."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+from sequencer.protocol.items.attestation import Assertion
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER
+from sequencer.protocol.items.steps import Applied, Step
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.security.uploads import Challenge
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
+from sequencer.vm.steps import make_witness
+
+
+def list_open_assertions(reference: ReferenceInterpreter, rollup: RollupId) -> list[Assertion]:
+    """Return the assertions that can be challenged, oldest first."""
+    secured = reference.secured[rollup]
+    return [translate_back(each.assertion, Assertion) for each in secured.assertions[secured.final :]]
+
+
+def find_lie(reference: ReferenceInterpreter, assertion: Assertion) -> int | None:
+    """Return the index of the first false result, if there is one."""
+    true = translate_back(reference.make_true_assertion(assertion.rollup, assertion.segment), Assertion)
+    return next((index for index, result in enumerate(assertion.results) if result != true.results[index]), None)
+
+
+def make_challenge(
+    reference: ReferenceInterpreter, assertion: Assertion, index: int, step: Step | None = None
+) -> Challenge:
+    """Return the challenge of one result, with a witness from the true state. `step` replaces the true step."""
+    executed = reference.list_executed(assertion.rollup, assertion.segment)
+    step = step or translate_back(executed[index].step, Step)
+    witness = make_witness(reference.make_step_vm(assertion.rollup), build_tree(executed[index].before.items()), step)
+    return Challenge(assertion, tuple(each.step.digest for each in executed), index, step, witness)
+
+
+def draw_invalid_challenge(reference: ReferenceInterpreter, assertion: Assertion, rng: random.Random) -> Challenge:
+    """Return a challenge that would slash the signers of a true assertion if validators omitted one check."""
+    index = rng.randrange(1 + (find_lie(reference, assertion) or len(assertion.results) - 1))
+    match rng.randrange(4):
+        case 0:
+            deposit = CrossRollupMessage(
+                SYSTEM_NAMESPACE, assertion.rollup, ETHER, bytes(32), bytes(32), 1, bytes(32), 0, 0
+            )
+            return make_challenge(reference, assertion, index, Step(None, deposit))
+        case 1:
+            results = (*assertion.results[:index], Applied(rng.randbytes(32)), *assertion.results[index + 1 :])
+            return make_challenge(reference, replace(assertion, results=results), index)
+        case 2:
+            challenge = make_challenge(reference, assertion, index)
+            return replace(challenge, witness=challenge.witness[:-1])
+    return replace(make_challenge(reference, assertion, index), index=len(assertion.results) % 256)

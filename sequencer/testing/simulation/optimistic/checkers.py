@@ -1,0 +1,177 @@
+"""Check that only true results become final, that honest signers keep their stake, and that steps become final."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.staking.ledger import read_stake
+from sequencer.protocol.codec import decode
+from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_withdrawn_key, sum_assets
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.steps import L1_DESTINATION
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, StateValue
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.security.records import AssertionRecord, read_assertion, read_progress, read_segment
+from sequencer.testing.invariants import sum_fees
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
+from sequencer.testing.simulation.optimistic.challengers import find_lie, list_open_assertions
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.steps import Applied, Void
+
+ASSERTED_WITHIN_MS = 15_000
+"""At the end of a run, a segment has a true assertion if any account could have asserted it for this long."""
+
+
+class FinalityChecker(LogObserver):
+    """Compares the validators' state with the true results (I28, I29). The reference must apply each block first."""
+
+    def __init__(
+        self,
+        history: RunHistory,
+        check: Callable[[bytes], CheckedItem],
+        reference: ReferenceInterpreter,
+        executors: Sequence[Executor],
+    ) -> None:
+        super().__init__(history, check)
+        self._reference = reference
+        own = [node for node in executors if node.identity.rollup == OPTIMISTIC_ROLLUP]
+        self._watchers = [node for node in own if type(node) is Executor]
+        self._honest: Collection[Address] = [node.identity.signer.public_key for node in own if not node.forges]
+        self._fee_total = sum_fees(reference.system_state)
+        self._delivered: list[Digest] = []
+        self._records: dict[int, AssertionRecord] = {}
+        """The latest assertion that has been seen on each segment that is not final."""
+        self._time_ms = self._checked_height = 0
+        self.counts: Counter[str] = Counter()
+
+    @property
+    def is_watched(self) -> bool:
+        """Whether some honest node has skipped no block, as the guarantee assumes."""
+        return any(not node.snapshots_installed for node in self._watchers)
+
+    def on_block(self, block: ExecutedBlock) -> None:
+        self._time_ms = block.header.time_ms
+        for decision in block.decisions:
+            message = self._ordered.get(decision.item_id)
+            if isinstance(message, CrossRollupMessage) and message.source == OPTIMISTIC_ROLLUP:
+                self._delivered.append(message.id)
+            elif decision.reason.startswith("UPLOAD_"):
+                self.counts[decision.reason.lower()] += 1
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        super().on_executed(node, block)
+        if node.replica is None or not self._checked_height < self._height == node.replica.engine.height:
+            return
+        self._checked_height, engine = self._height, node.replica.engine
+        system = dict(engine.get_state(SYSTEM_NAMESPACE).get_entries())
+        self._check_windows(engine)
+        if self.is_watched:
+            self._check_truth(engine, system)
+        if sum_fees(system) != self._fee_total:
+            self._report("A17", "fee balances, stakes, deposits and burned fees do not add up")
+        if system != (expected := self._reference.system_state):
+            key = min(key for key in system | expected if system.get(key) != expected.get(key))
+            self._report("W6", f"the system key {key} differs from the reference interpreter's")
+
+    def _report(self, rule: str, detail: str) -> None:
+        self._history.report_shared(rule, self._height, detail)
+
+    def _has_passed(self, record: AssertionRecord) -> bool:
+        parameters = self._history.genesis.parameters
+        has_time_passed = self._time_ms >= record.time_ms + parameters.challenge_ms
+        return has_time_passed and self._height >= record.height + parameters.challenge_heights
+
+    def _check_windows(self, engine: ExecutionEngine) -> None:
+        progress = read_progress(engine.get_system_value, OPTIMISTIC_ROLLUP)
+        for number in [each for each in self._records if each < progress.final]:
+            if not self._has_passed(self._records.pop(number)):
+                self._report("I28", f"segment {number} became final within its window")
+        for number in range(progress.final, progress.asserted):
+            record = read_assertion(engine.get_system_value, OPTIMISTIC_ROLLUP, number)
+            assert record is not None
+            self._records[number] = record
+
+    def _check_truth(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
+        progress, executed = read_progress(system.get, OPTIMISTIC_ROLLUP), self._reference.executed[OPTIMISTIC_ROLLUP]
+        oldest = read_segment(system.get, OPTIMISTIC_ROLLUP, progress.final)
+        count = progress.closed_steps if oldest is None else oldest.first_step
+        applied = [each.result for each in executed[:count] if isinstance(each.result, Applied)]
+        if count and progress.final_root != (applied[-1].root if applied else compute_state_root(executed[0].before)):
+            self._report("I28", f"the final root is not that of the true state after {count} steps")
+        exports = [each.export for each in applied if each.export is not None]
+        waiting = [
+            decode(bytes(system[key]), CrossRollupMessage, key).id for key in system if key.startswith(OUTBOX_PREFIX)
+        ]
+        waiting += [each.id for each in engine.pending if each.message and each.message.source == OPTIMISTIC_ROLLUP]
+        if sorted(waiting + self._delivered) != sorted(
+            each.id for each in exports if each.destination != L1_DESTINATION
+        ):
+            self._report("I28", "the released messages are not those of the true results that are final")
+        withdrawn = sum(each.amount for each in exports if each.destination == L1_DESTINATION)
+        if system.get(make_withdrawn_key(PAYEE), 0) != withdrawn:
+            self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
+        owed = self._sum_true_balances()
+        for each in executed[count:]:
+            if isinstance(each.result, Applied) and (export := each.result.export) is not None:
+                owed[export.asset] += export.amount
+        if any(amount > int(system.get(f"reserve/{OPTIMISTIC_ROLLUP}/{asset}", 0)) for asset, amount in owed.items()):
+            self._report("I28", "the reserves do not cover the true balances and exports")
+        for account in self._honest:
+            if read_stake(system.get, account).is_slashed:
+                self._report("I29", f"the honest account {account.hex()[:8]} was slashed")
+
+    def _sum_true_balances(self) -> Counter[str]:
+        state = self._reference.get_state(OPTIMISTIC_ROLLUP, None)
+        if self._history.genesis.l1 is None or OPTIMISTIC_ROLLUP not in self._reference.external_evms:
+            return Counter(sum_assets(state.items()))
+        addresses = {bytes.fromhex(key[2:]) for key in state if key.startswith("a/")} - {WITHDRAWALS_ADDRESS}
+        return Counter({ETHER: sum(read_account(state, each).balance for each in addresses) // WEI_PER_GWEI})
+
+    def check_end(self) -> None:
+        """Check that the old segments have true assertions, and that those whose windows have passed are final."""
+        reference, window_ms = self._reference, self._history.genesis.parameters.challenge_ms
+        secured, assertions = reference.secured[OPTIMISTIC_ROLLUP], list_open_assertions(reference, OPTIMISTIC_ROLLUP)
+        covered = next(
+            (each.segment for each in assertions if find_lie(reference, each) is not None), len(secured.assertions)
+        )
+        oldest_ms = min((each.opened.time_ms for each in secured.segments[covered:]), default=self._time_ms)
+        if self.is_watched and oldest_ms + window_ms + ASSERTED_WITHIN_MS < self._time_ms:
+            self._report("I29", f"segment {covered} has had no true assertion for {self._time_ms - oldest_ms} ms")
+        if assertions and self._checked_height == self._height and self._has_passed(self._records[secured.final]):
+            self._report("I29", f"segment {secured.final} is not final although its window has passed")
+
+    def count(self) -> dict[str, int]:
+        """Return how often each feature was exercised."""
+        reference = self._reference
+        secured, executed = reference.secured[OPTIMISTIC_ROLLUP], reference.executed[OPTIMISTIC_ROLLUP]
+        final = [result for each in secured.assertions[: secured.final] for result in each.assertion.results]
+        exports = [each.export for each in final if isinstance(each, Applied) and each.export is not None]
+        stakes = [reference.staking.stakes[account] for account in secured.rollup.seat_accounts]
+        counts = Counter(
+            seeds=1,
+            unwatched=int(not self.is_watched),
+            steps=len(executed),
+            void_steps=sum(isinstance(each.result, Void) for each in executed),
+            deliveries=sum(each.step.message is not None for each in executed),
+            final_segments=secured.final,
+            final_steps=len(final),
+            seeds_with_final_segments=int(secured.final > 0),
+            account_assertions=sum(len(each.accounts) == 1 for each in secured.assertions),
+            frauds_proven=secured.frauds,
+            deposits_burned=reference.uploads.forfeited // reference.parameters.upload_deposit,
+            seats_slashed=sum(each.is_slashed for each in stakes),
+            messages_delivered=len(self._delivered),
+            withdrawals=sum(each.destination == L1_DESTINATION for each in exports),
+        )
+        return dict(counts + self.counts + Counter([f"vm_{secured.rollup.vm}"]))

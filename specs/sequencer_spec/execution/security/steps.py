@@ -1,0 +1,146 @@
+"""Run one step of a rollup whose VM has operations, and find the exports of any step (W9)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, MutableMapping, Sequence
+from typing import NamedTuple
+
+from sequencer_spec.claims import ETHER
+from sequencer_spec.encoding import U64_MAX, InvalidError, decode, encode, require
+from sequencer_spec.evm_mailbox import Log
+from sequencer_spec.evm_programs import WITHDRAWAL_TOPIC
+from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.execution.legs import RollupTable, run_leg
+from sequencer_spec.execution.security.witness import LoadError, PartialTree
+from sequencer_spec.execution.vm import OUTBOX, BlockPosition, Exports, State
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.primitives import Digest, RollupId, StateValue
+from sequencer_spec.types.steps import Applied, Step, StepResult, Void
+
+L1_DESTINATION = 0
+MIN_WITHDRAWAL_GWEI = 1_000_000
+WITHDRAWN = "withdrawn/"
+
+
+class StepRun(NamedTuple):
+    """What a step does."""
+
+    result: StepResult
+    reason: str
+    """Why the step is void, or an empty string."""
+    writes: State
+
+
+class _Journal(MutableMapping[str, StateValue]):
+    """Buffers a step's writes, among which 0 is a deletion. Reading or writing a key loads its path."""
+
+    def __init__(self, tree: PartialTree) -> None:
+        self._tree = tree
+        self.writes: State = {}
+
+    def __getitem__(self, key: str) -> StateValue:
+        return self.writes[key] if key in self.writes else self._tree.get(key)
+
+    def __setitem__(self, key: str, value: StateValue) -> None:
+        self._tree.get(key)
+        self.writes[key] = value or 0
+
+    def __delitem__(self, key: str) -> None:
+        self[key] = 0
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.writes)
+
+    def __len__(self) -> int:
+        return len(self.writes)
+
+
+def list_legs(step: Step, rollup: RollupId) -> list[int]:
+    """Return the indexes of the step's legs on its rollup."""
+    return [index for index, leg in enumerate(step.bundle.legs if step.bundle else ()) if leg.rollup == rollup]
+
+
+def make_void(step: Step, rollup: RollupId, reason: str) -> StepRun:
+    """Return a void step. A reason without a path gets that of the rollup's first leg."""
+    path = "" if "@" in reason else f"@legs[{min(list_legs(step, rollup), default=0)}]"
+    return StepRun(Void(step.item_id), reason + path, {})
+
+
+def make_applied(
+    step: Step, rollup: RollupId, root: Digest, exports: Sequence[CrossRollupMessage], writes: State
+) -> StepRun:
+    """Return a step whose legs have succeeded, which is still void if it withdraws too little."""
+    if any(each.destination == L1_DESTINATION and each.amount < MIN_WITHDRAWAL_GWEI for each in exports):
+        return make_void(step, rollup, "BELOW_MINIMUM")
+    return StepRun(Applied(root, *exports), "", writes)
+
+
+def run_step(tree: PartialTree, step: Step, rollup: RollupId, rollups: RollupTable) -> StepRun:
+    """Run a step and update the tree, or raise `InvalidError` if the tree's witness is invalid."""
+    journal = _Journal(tree)
+    try:
+        exports = _run(journal, step, rollup, rollups)
+        if isinstance(exports, str):
+            return make_void(step, rollup, exports)
+        writes = {key: value for key, value in journal.writes.items() if not key.startswith((OUTBOX, WITHDRAWN))}
+        tree.update(writes)
+    except LoadError:
+        return make_void(step, rollup, "WITNESS_LIMIT")
+    return make_applied(step, rollup, tree.root, exports, writes)
+
+
+def _run(journal: _Journal, step: Step, rollup: RollupId, rollups: RollupTable) -> list[CrossRollupMessage] | str:
+    """Return the step's exports, or the reason for which it fails."""
+    if (message := step.message) is not None:
+        balance = journal[key := f"balance/{message.asset}/{message.to.hex()}"]
+        journal[key] = min((balance if isinstance(balance, int) else 0) + message.amount, U64_MAX)
+        return []
+    assert step.bundle is not None
+    known: dict[int, Exports] = {index: {} for index in range(len(step.bundle.legs))}
+    for index, name, amount in step.inputs:
+        known[index][name] = amount
+    exports: list[CrossRollupMessage] = []
+    for index in list_legs(step, rollup):
+        outputs = run_leg(step.bundle, index, journal, known, rollups, BlockPosition(step.height, step.time_ms))
+        if isinstance(outputs, str):
+            return outputs
+        known[index] = outputs
+        exports += _list_exports(step.bundle, index, journal.writes)
+        if len(exports) > 1:
+            return f"TOO_MANY_EXPORTS@legs[{index}]"
+    return exports
+
+
+def _list_exports(bundle: Bundle, index: int, writes: State) -> Iterator[CrossRollupMessage]:
+    """Yield the exports of a leg that has succeeded."""
+    leg = bundle.legs[index]
+    sent = (decode(bytes(value), CrossRollupMessage) for key, value in writes.items() if key.startswith(OUTBOX))
+    yield from (message for message in sent if message.leg == index)
+    for number, operation in enumerate(leg.operations):
+        if operation.name == "withdraw":
+            payee = operation.arguments[0]
+            assert isinstance(payee, bytes)
+            fields = leg.signer, bytes(12) + payee, int(writes[WITHDRAWN + payee.hex()])
+            yield CrossRollupMessage(leg.rollup, L1_DESTINATION, ETHER, *fields, bundle.id, index, number)
+
+
+def list_logged_exports(bundle: Bundle, index: int, logs: Iterable[Log]) -> Iterator[CrossRollupMessage]:
+    """Yield the withdrawals among the logs of an Ethereum leg, or raise `InvalidError` if one is malformed."""
+    for address, topics, data in logs:
+        if address == WITHDRAWALS_ADDRESS and topics[:1] == (WITHDRAWAL_TOPIC,):
+            gwei, rest = divmod(int.from_bytes(data), GWEI)
+            require(len(topics) == 3 and len(data) == 32 and not rest, "a withdrawal is a whole number of gwei")
+            require(0 < int.from_bytes(topics[2]) < 2**160, "a payee is an L1 address other than zero")
+            fields = bundle.legs[index].rollup, L1_DESTINATION, ETHER, *topics[1:], gwei, bundle.id, index, 0
+            yield decode(encode(fields), CrossRollupMessage)
+
+
+def replay_step(
+    root: Digest, witness: Sequence[bytes], step: Step, rollup: RollupId, rollups: RollupTable
+) -> StepResult | None:
+    """Return the step's result on the state with this root, or None if the witness is invalid."""
+    try:
+        return run_step(PartialTree.from_witness(root, witness), step, rollup, rollups).result
+    except InvalidError:
+        return None

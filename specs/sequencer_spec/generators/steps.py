@@ -1,0 +1,235 @@
+"""Vectors for running one step from a witness (W9)."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from hashlib import sha256
+from itertools import count, islice
+
+from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.security.steps import run_step
+from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes
+from sequencer_spec.execution.vm import State
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.execution.network import balance
+from sequencer_spec.generators.execution.scenario import leg, op, ref
+from sequencer_spec.generators.inbox import add_l1
+from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, EXTERNAL, to_wire
+from sequencer_spec.hashing import ZERO_DIGEST, Tag
+from sequencer_spec.state_tree import get_digit, list_preimages
+from sequencer_spec.types.bundle import Condition, HeightWindow, Leg, NonceIs, Operation
+from sequencer_spec.types.genesis import Genesis, Security
+from sequencer_spec.types.steps import Step
+
+_SECURED = replace(samples.GENESIS.get_rollup(EXTERNAL), gas_per_second=4_000_000, security=Security.OPTIMISTIC)
+_WITHOUT_L1 = replace(samples.GENESIS, rollups=(samples.GENESIS.rollups[0], _SECURED))
+_GENESIS = add_l1(_WITHOUT_L1)
+_PAYEE = b"\x77" * 20
+_STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{index}": 1 for index in range(30)}}
+
+
+@samples.report_validity
+def _replay(given: Json) -> Json:
+    witness = [*map(from_hex, given["witness"]), *[bytes(given["filler"]["length"])] * given["filler"]["count"]]
+    tree, rollups = (
+        PartialTree.from_witness(from_hex(given["root"]), witness),
+        RollupTable.from_genesis(samples.read_genesis(given)),
+    )
+    result, reason, _ = run_step(tree, decode(from_hex(given["step"]), Step), given["rollup"], rollups)
+    loaded = sorted({to_hex(sha256(each).digest()) for each in tree.loaded})
+    return {"result": to_wire(result), "reason": reason, "load": measure_nodes(tree.loaded), "loaded": loaded}
+
+
+def _on_secured(*parts: Condition | Operation) -> Leg:
+    return leg(EXTERNAL, *parts)
+
+
+def _make_step(*legs: Leg) -> Step:
+    return Step(samples.make_bundle(*legs), None, 5, 5_000)
+
+
+def _make_case(
+    name: str,
+    rules: str,
+    step: Step,
+    witness: Sequence[bytes],
+    expect: str = "",
+    genesis: Genesis = _GENESIS,
+    filler: tuple[int, int] = (0, 0),
+) -> Case:
+    """Return a case whose root is the first node's. `expect` is the start of its reason, or "invalid"."""
+    root = sha256(witness[0]).digest() if witness else ZERO_DIGEST
+    given: Json = {"genesis": to_wire(genesis), "rollup": EXTERNAL, "root": to_hex(root), "step": to_wire(step)}
+    given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler[0], "length": filler[1]}}
+    reason = _replay(given).get("reason", "invalid")
+    assert reason.startswith(expect) if expect else not reason, f"{name}: got {reason}"
+    return Case(name, rules, given, bool(expect))
+
+
+def _make_witness(state: State, step: Step) -> list[bytes]:
+    tree = PartialTree.from_state(state)
+    run_step(tree, step, EXTERNAL, RollupTable.from_genesis(_GENESIS))
+    return tree.loaded
+
+
+def _make_bucket(*entries: tuple[object, object]) -> bytes:
+    return Tag.STATE_BUCKET.value + encode(entries)
+
+
+def _stack_branches(depth: int, bottom: Sequence[bytes] = ()) -> list[bytes]:
+    """Return a tree that no state has, because all 16 children of each branch are the same node."""
+    nodes = list(bottom)
+    for _ in range(depth):
+        nodes.insert(0, Tag.STATE_NODE.value + 16 * (sha256(nodes[0]).digest() if nodes else ZERO_DIGEST))
+    return nodes
+
+
+def _list_result_cases() -> Iterator[Case]:
+    send, withdraw = op("send", ALPHA, "usd", BOB, 5), op("withdraw", _PAYEE, 10**6)
+    pay = op("transfer", "usd", BOB, 5)
+    rows: list[tuple[str, str, Sequence[Leg], str]] = [
+        ("A transfer gives the next root", "W9.1 W9.3", [_on_secured(NonceIs(ALICE, 0), pay)], ""),
+        ("A step has its own height", "W9.1", [_on_secured(HeightWindow(5, 5), pay)], ""),
+        ("Legs on other rollups do not run", "W9.1", [leg(ALPHA, op("nothing")), _on_secured(pay)], ""),
+        (
+            "A leg gets the output of an earlier one",
+            "W9.1",
+            [_on_secured(pay), _on_secured(op("add", "kv/0", ref(0, "amount")))],
+            "",
+        ),
+        (
+            "A failed leg makes the whole step void",
+            "W9.6",
+            [_on_secured(pay), _on_secured(op("transfer", "usd", BOB, 96))],
+            "INSUFFICIENT@legs[1]",
+        ),
+        ("A send is an export", "W9.3 W9.5", [_on_secured(pay, send)], ""),
+        ("A withdrawal is an export", "W9.5", [_on_secured(pay, withdraw)], ""),
+        ("A second send makes the step void", "W9.6", [_on_secured(send, send)], "TOO_MANY_EXPORTS@legs[0]"),
+        (
+            "A second withdrawal to the same payee makes the step void",
+            "W9.6",
+            [_on_secured(withdraw, withdraw)],
+            "TOO_MANY_EXPORTS@legs[0]",
+        ),
+        (
+            "An export in a second leg makes the step void",
+            "W9.6",
+            [_on_secured(send), _on_secured(withdraw)],
+            "TOO_MANY_EXPORTS@legs[1]",
+        ),
+        (
+            "A small withdrawal makes the step void",
+            "W9.6",
+            [_on_secured(op("withdraw", _PAYEE, 10**6 - 1))],
+            "BELOW_MINIMUM@legs[0]",
+        ),
+    ]
+    for name, rules, legs, expect in rows:
+        yield _make_case(name, rules, step := _make_step(*legs), _make_witness(_STATE, step), expect)
+    step, nodes = _make_step(_on_secured(withdraw)), list_preimages(_STATE)
+    yield _make_case("A withdrawal without an L1 makes the step void", "W9.6", step, nodes, "NO_BRIDGE", _WITHOUT_L1)
+    step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
+    yield _make_case("A reference gets the step's input", "W9.1", replace(step, inputs=((0, "value", 9),)), nodes)
+    yield _make_case("A reference without an input makes the step void", "W9.6", step, nodes, "NO_OUTPUT")
+    delivery = Step(None, replace(samples.MESSAGE, destination=EXTERNAL))
+    yield _make_case("A delivery to an empty state needs no witness", "W9.1", delivery, [])
+    for value, subject in ((U64_MAX, "the largest amount"), (b"x", "bytes")):
+        name = f"A delivery to a balance that holds {subject} has a result"
+        yield _make_case(name, "W9.1", delivery, list_preimages({balance(BOB): value}))
+
+
+def _list_update_cases() -> Iterator[Case]:
+    keys = [f"kv/{index}" for index in range(200)]
+    by_digit = [[key for key in keys if get_digit(key, 0) == digit] for digit in range(16)]
+    few_children: State = dict.fromkeys((*by_digit[1][:3], *by_digit[5][:3], *by_digit[9][:3]), 1)
+    larger: State = few_children | dict.fromkeys((*by_digit[1][:6], by_digit[15][0]), 1)
+    many_children: State = {each[0]: 1 for each in by_digit[:10]}
+    deletion = _make_step(_on_secured(op("delete", by_digit[5][0])))
+    for name, step, state in (
+        ("A ninth entry splits a bucket", _make_step(_on_secured(op("set", "kv/a", 1))), dict.fromkeys(keys[:8], 1)),
+        ("A deletion that collapses a branch loads all its children", deletion, few_children),
+        ("A deletion loads children only until they have nine entries", deletion, larger),
+        ("A deletion that leaves nine children loads no other", deletion, many_children),
+        (
+            "The deletion of an absent key loads children too",
+            _make_step(_on_secured(op("delete", "kv/a"))),
+            few_children,
+        ),
+        ("The deletion of the last key gives the zero digest", deletion, {by_digit[5][0]: 1}),
+    ):
+        yield _make_case(name, "W9.3", step, list_preimages(dict(state)))
+    witness = _make_witness(few_children, deletion)
+    yield _make_case("A witness without a sibling of a deletion is invalid", "W9.2", deletion, witness[:-1], "invalid")
+
+
+def _list_witness_cases() -> Iterator[Case]:
+    step = _make_step(_on_secured(op("read", "kv/0"), op("transfer", "usd", BOB, 5)))
+    witness = _make_witness(_STATE, step)
+    yield _make_case("The order of a witness does not matter", "W9.2", step, [witness[0], *witness[:0:-1]])
+    for index in range(1, len(witness)):
+        name, rest = f"A witness without node {index} is invalid, and does not make the step void", witness[:]
+        del rest[index]
+        yield _make_case(name, "W9.2", step, rest, "invalid")
+    room = MAX_WITNESS_SIZE - measure_nodes(witness) - 3
+    for name, filler, expect in (
+        ("A witness of the greatest size is valid", (1, room), ""),
+        ("A larger witness is invalid", (1, room + 1), "invalid"),
+        ("A witness of 16,384 preimages is valid", (16_384 - len(witness), 1), ""),
+        ("A witness of 16,385 preimages is invalid", (16_385 - len(witness), 1), "invalid"),
+    ):
+        yield _make_case(name, "W9.2", step, witness, expect, filler=filler)
+    elsewhere = next(key for key in _STATE if get_digit(key, 0) != get_digit("kv/0", 0))
+    for subject, nodes in {
+        "an unknown tag": [Tag.STATE_KEY.value + encode([("kv/0", 1)])],
+        "a short branch": [Tag.STATE_NODE.value + bytes(511)],
+        "a branch at depth 64": _stack_branches(65),
+        "an empty bucket": [_make_bucket()],
+        "nine entries in a bucket": [_make_bucket(*((f"kv/{index}", 1) for index in range(9)))],
+        "descending keys": [_make_bucket(("kv/1", 1), ("kv/0", 1))],
+        "a repeated key": [_make_bucket(("kv/0", 1), ("kv/0", 2))],
+        "a value of zero": [_make_bucket(("kv/0", 0))],
+        "an invalid key": [_make_bucket(("kv 0", 1))],
+        "a trailing byte": [_make_bucket(("kv/0", 1)) + b"\0"],
+        "a key that is not on its path": _stack_branches(1, [_make_bucket((elsewhere, 1))]),
+    }.items():
+        yield _make_case(f"A hostile state with {subject} has no result", "W9.2", step, nodes, "invalid")
+
+
+def _list_limit_cases() -> Iterator[Case]:
+    """Read many keys below twelve levels of branches, and then one in a bucket whose size reaches the limit."""
+    keys = list(islice((key for index in count() if get_digit(key := f"kv/{index}", 0)), 90))
+    last, *others = sorted(islice((key for index in count() if not get_digit(key := f"kv/{index}", 0)), 8))
+    reads = [op("read", key) for key in keys]
+
+    def make(read_count: int, length: int) -> tuple[Step, list[bytes]]:
+        entries = ((key, bytes(256 + (length + index) // 8)) for index, key in enumerate((last, *others)))
+        bucket, deep = _make_bucket(*entries), _stack_branches(11)
+        root = Tag.STATE_NODE.value + sha256(bucket).digest() + 15 * sha256(deep[0]).digest()
+        legs = _on_secured(*reads[:36]), _on_secured(*reads[36:read_count], op("set", last, 1))
+        return _make_step(leg(ALPHA), *legs), [root, bucket, *deep]
+
+    def measure(read_count: int, length: int) -> int:
+        step, nodes = make(read_count, length)
+        tree = PartialTree(sha256(nodes[0]).digest(), nodes)
+        run_step(tree, step, EXTERNAL, RollupTable.from_genesis(_GENESIS))
+        return measure_nodes(tree.loaded)
+
+    read_count = max(each for each in range(60, 90) if measure(each, 0) <= MAX_LOAD)
+    length = MAX_LOAD - measure(read_count, 0)
+    yield _make_case("A step may load exactly the limit", "W9.3 W9.4", *make(read_count, length))
+    yield _make_case("One more byte makes it void", "W9.4 W9.6", *make(read_count, length + 1), "WITNESS_LIMIT@legs[1]")
+
+
+HANDLERS = [
+    Handler(
+        "step_replay",
+        """Run one step of a secured rollup from a witness (security.md, W9). Input: {genesis, rollup (its id), root,
+        step (encoded), witness (preimages), filler}. The witness also has filler.count preimages of filler.length zero
+        bytes. Output: {valid: false} if the witness is invalid, or {valid: true, result (encoded), reason (empty unless
+        the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}.""",
+        _replay,
+        lambda: [*_list_result_cases(), *_list_update_cases(), *_list_witness_cases(), *_list_limit_cases()],
+    )
+]
