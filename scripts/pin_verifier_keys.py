@@ -1,6 +1,7 @@
 """Build the circuits of validity rollups, and write their verifier keys to `sequencer/protocol/validity/keys.py`.
 
 Run this after a change to a circuit, and then record the tests' proofs with `python -m tests.support.validity`.
+The executable specification has its own copy of `FOLD_KEY_DIGEST`, from which the vectors are generated.
 """
 
 from __future__ import annotations

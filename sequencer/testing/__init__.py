@@ -6,4 +6,6 @@ load, bench   generate traffic and measure it
 simulation    runs many replicas deterministically in virtual time
 byzantine     faulty behaviours for both devnets and the simulator
 conformance   runs the specification's vectors and checks a running node
+
+`simulated_proofs` replaces the prover and the verifier of validity proofs in simulations and vectors.
 """

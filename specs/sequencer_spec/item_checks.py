@@ -22,7 +22,7 @@ from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReferen
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
-from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis
+from sequencer_spec.types.genesis import CLIENT_VM, DATA_VM, EVM_VM, Genesis, Security
 from sequencer_spec.types.item import CertifiedSegment, CheckedEntry, CheckedItem, EvmBundle, SignedBundle
 from sequencer_spec.types.outcome import Reason, Rejection
 from sequencer_spec.types.primitives import MAX_ITEM_BYTES, MAX_LEGS, MAX_VALUE_BYTES, Digest, RollupId
@@ -232,12 +232,27 @@ def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:
         check(leg.rollup not in secured or all(each.name != "burn" for each in leg.operations), Reason.NOT_FINAL)
         sources = {bundle.legs[each.leg].rollup for each in leg.references} - {leg.rollup}
         check(secured.isdisjoint(sources), Reason.NOT_FINAL)
+        if leg.rollup in secured and genesis.get_rollup(leg.rollup).security is Security.VALIDITY:
+            _check_payment(bundle, leg)
     if secured and any(leg.gas for leg in bundle.legs):
         chain_ids = {genesis.get_rollup(rollup).chain_id for rollup in secured}
         for _, rollup, _, messages in wrappers.list_transactions(bundle, genesis):
             check(not any(rollup in secured or each.chain_id in chain_ids for _, each in messages), Reason.NOT_FINAL)
         if wrappers.get_valid_until(bundle) == 0 and bundle.rollups[0] in secured:
             check(len(bundle.legs[0].entries) == 1, Reason.MALFORMED)
+
+
+def _check_payment(bundle: Bundle, leg: Leg) -> None:
+    """Z1."""
+    check(sum(each.rollup == leg.rollup for each in bundle.legs) == len(leg.operations) == 1, Reason.MALFORMED)
+    check(all(isinstance(each, HeightWindow | TimeWindow) for each in leg.conditions), Reason.MALFORMED)
+    name, arguments = leg.operations[0].name, leg.operations[0].arguments
+    forms = {"transfer": (str, bytes), "mint": (str, bytes), "send": (int, str, bytes), "withdraw": (bytes,)}
+    check(tuple(map(type, arguments[:-1])) == forms.get(name), Reason.MALFORMED)
+    amount, least = arguments[-1], 1_000_000 if name == "withdraw" else 1
+    check(
+        isinstance(amount, OutputReference) or (isinstance(amount, int) and least <= amount < 2**62), Reason.MALFORMED
+    )
 
 
 def _check_part(bundle: Bundle, genesis: Genesis) -> None:

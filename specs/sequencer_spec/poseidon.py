@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from itertools import count, islice
 
 ORDER = 2**64 - 2**32 + 1
@@ -50,6 +51,7 @@ def permute(state: Sequence[int]) -> list[int]:
     return list(state)
 
 
+@lru_cache(maxsize=65_536)
 def hash_elements(*elements: int) -> tuple[int, ...]:
     """Return the digest of four elements. Each block of input overwrites the start of the state, without padding."""
     state = [0] * WIDTH
@@ -62,3 +64,8 @@ def hash_elements(*elements: int) -> tuple[int, ...]:
 def to_bytes(elements: Sequence[int]) -> bytes:
     """Return each element as eight little-endian bytes."""
     return b"".join(element.to_bytes(8, "little") for element in elements)
+
+
+def from_bytes(data: bytes) -> tuple[int, ...]:
+    """Reverse `to_bytes`."""
+    return tuple(element for (element,) in struct.iter_unpack("<Q", data))

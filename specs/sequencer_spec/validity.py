@@ -1,16 +1,19 @@
-"""The state of a validity rollup, and the function that its proofs are about (Z2-Z4)."""
+"""The state of a validity rollup, and the function that its proofs are about (Z2-Z5, Z7)."""
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sequencer_spec.hashing import Tag, hash_tagged
-from sequencer_spec.poseidon import hash_elements
+from sequencer_spec.poseidon import hash_elements, to_bytes
 
 DEPTH = 32
 NOBODY, UNFUNDED, END = 0, 1, 2**186 - 1
 ZERO = (0, 0, 0, 0)
 Digest = tuple[int, ...]
+AMOUNT_LIMIT = 2**62
+AGGREGATE_SLOTS = 4
+FOLD_KEY_DIGEST = bytes.fromhex("09a1b598b1e54e78ad43a8fe646ed4943f63ceec68e95337ab7a8f314a54b499")
 
 
 def make_account_key(state_key: str) -> int:
@@ -21,6 +24,19 @@ def make_account_key(state_key: str) -> int:
 def split(key: int) -> tuple[int, ...]:
     """Return a key as three field elements."""
     return key >> 124, (key >> 62) % 2**62, key % 2**62
+
+
+def extend_step_chain(chain: Digest, number: int, payer: int, recipient: int, amount: int) -> Digest:
+    """Z3."""
+    header = 4 * number + 2 * (recipient != NOBODY) + (payer != NOBODY)
+    return hash_elements(*chain, header, *split(payer), *split(recipient), amount)
+
+
+def simulate_proof(transitions: Sequence[tuple[Digest, Digest]]) -> bytes:
+    """Return the only bytes that this specification, which has no verifier, takes for a proof of these transitions."""
+    slots = [to_bytes([*first, *last]) for first, last in transitions]
+    rest = [FOLD_KEY_DIGEST] if len(slots) == 1 else slots[-1:] * (AGGREGATE_SLOTS - len(slots))
+    return b"".join([b"simulated", *slots, *rest])
 
 
 @dataclass
@@ -48,8 +64,7 @@ class ValidityState:
 
     def run(self, number: int, payer: int, recipient: int, amount: int) -> None:
         """Apply one step."""
-        header = 4 * number + 2 * (recipient != NOBODY) + (payer != NOBODY)
-        self.step_chain = hash_elements(*self.step_chain, header, *split(payer), *split(recipient), amount)
+        self.step_chain = extend_step_chain(self.step_chain, number, payer, recipient, amount)
         if payer != NOBODY and self.balances.get(payer, 0) < amount:
             self.void_chain = hash_elements(*self.void_chain, number)
             self.void_steps.append(number)

@@ -9,7 +9,7 @@ from sequencer_spec.encoding import U64_MAX, require
 from sequencer_spec.execution.vm import OUTBOX, Exports
 from sequencer_spec.types.bundle import Bundle, OutputReference
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
-from sequencer_spec.types.genesis import EVM_VM, Genesis
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Security
 from sequencer_spec.types.primitives import RollupId
 
 
@@ -24,6 +24,9 @@ class Reserves:
             for key, value in rollup.state:
                 require(not key.startswith(OUTBOX), "a genesis has no messages")
                 require(not key.startswith("withdrawn/"), "a genesis has no withdrawals")
+                require(
+                    rollup.security is not Security.VALIDITY or key.startswith("balance/"), "it has only balances (Z1)"
+                )
                 if key.startswith(("balance/", "pool/")):
                     require(isinstance(value, int), "balances and pool reserves are amounts")
                     self.held[rollup.id, key.split("/")[1 if key.startswith("balance/") else -1]] += int(value)
@@ -35,6 +38,8 @@ class Reserves:
         for _, asset in self.held:
             supply = sum(amount for (_, other), amount in self.held.items() if other == asset)
             require(len(asset) <= 16 and supply <= U64_MAX, "an asset has a short name and a supply that is a u64")
+            has_validity = any(each.security is Security.VALIDITY for each in genesis.rollups)
+            require(supply < 2**62 or not has_validity, "a validity rollup can hold the whole supply (Z1)")
 
     @property
     def entries(self) -> dict[str, int]:

@@ -1,11 +1,13 @@
 """The content of an upload (objects.md, "Steps and uploads")."""
 
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Annotated, ClassVar, TypeAlias
 
-from sequencer_spec.encoding import MAX_ARRAY_LENGTH, Range
+from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U32, U64, Range, require
+from sequencer_spec.poseidon import ORDER, from_bytes
 from sequencer_spec.types.attestation import Assertion
-from sequencer_spec.types.primitives import Digest
+from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Step
 
 MAX_UPLOAD_BYTES = 640 << 10
@@ -31,4 +33,32 @@ class AccountAssertion:
     assertion: Assertion
 
 
-UploadContent: TypeAlias = Challenge | AccountAssertion
+@dataclass(frozen=True)
+class ProvenSegments:
+    """What a validity proof says about one rollup."""
+
+    rollup: RollupId
+    first_segment: U64
+    end_segment: U64
+    root: Digest
+    size: U32
+    void_steps: Annotated[tuple[U64, ...], Range(0, 1_024)]
+
+    def validate(self) -> None:
+        require(max(from_bytes(self.root)) < ORDER, "a root is four reduced elements")
+        require(all(left < right for left, right in pairwise(self.void_steps)), "void steps are ascending")
+
+
+@dataclass(frozen=True)
+class ValidityProof:
+    """A fold or an aggregate (Z6)."""
+
+    KIND: ClassVar = 3
+    rollups: Annotated[tuple[ProvenSegments, ...], Range(1, 4)]
+    proof: bytes
+
+    def validate(self) -> None:
+        require(all(left.rollup < right.rollup for left, right in pairwise(self.rollups)), "rollups are ascending")
+
+
+UploadContent: TypeAlias = Challenge | AccountAssertion | ValidityProof

@@ -1,4 +1,4 @@
-"""The prover's service against a real RPC server, with proofs that are only their public inputs (Z9)."""
+"""The prover's service against a real RPC server, with simulated proofs (Z9)."""
 
 from __future__ import annotations
 
@@ -15,12 +15,11 @@ from sequencer.node.prover.service import ProverService
 from sequencer.node.rpc.methods import validity as handlers
 from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, GenesisExecutor, RollupKind, Security
 from sequencer.protocol.errors import LocalError, VerificationError
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.sdk import Account, Client
 from sequencer.sdk.errors import ClientError
+from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from tests.integration.rpc.conftest import RunningServer, serve
-from tests.support.core.validity import TransparentCircuits
 from tests.support.errors import raises
 from tests.support.rpc_backend import InMemoryBackend, make_genesis, make_signer, make_transfer
 
@@ -67,7 +66,7 @@ class Network:
     node: Executor
     server: RunningServer
     client: Client
-    circuits: TransparentCircuits
+    circuits: SimulatedCircuits
     events: list[dict[str, object]] = field(default_factory=list)
 
     async def prove(self, directory: Path, executors: Sequence[str] | None = None) -> dict[str, int]:
@@ -84,11 +83,12 @@ class Network:
 
 
 @pytest.fixture
-async def network(nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Network]:
+async def network(nursery: trio.Nursery) -> AsyncIterator[Network]:
     server = await serve(nursery, node := Executor())
     async with Client(server.url, node.genesis, max_age_seconds=float("inf")) as client:
         await client.fetch_genesis()
-        yield Network(node, server, client, TransparentCircuits(monkeypatch))
+        with accept_simulated_proofs():
+            yield Network(node, server, client, SimulatedCircuits())
 
 
 async def test_Z9_prover_that_crashes_repeats_no_saved_batch(
@@ -131,7 +131,7 @@ async def test_Z9_new_prover_resumes_from_the_first_executor_that_has_the_balanc
 async def test_Z9_prover_stops_once_validators_refuse_a_proof(
     network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(native.extension, "verify_proof", lambda *_: None)
+    monkeypatch.setattr(network.circuits, "fold", lambda *_: b"another version")
     await network.node.pay(1)
     with raises(VerificationError, "prover.refused"):
         await network.prove(tmp_path)

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
-
-import pytest
 
 from sequencer.node.prover.folding import Checkpoint, Folded, fold_backlog, make_ledger
 from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, Genesis, Security
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.payments import Backlog, read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
-from sequencer.protocol.validity.keys import FOLD_KEY_DIGEST
 from sequencer.protocol.validity.ledger import Ledger
-from sequencer.protocol.validity.proofs import fill_slots
+from sequencer.testing.simulated_proofs import SimulatedCircuits
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 from tests.support.core.execution import ALICE, CAROL, make_leg
 from tests.support.core.external_rollups import DELTA, EPSILON, EXTERNAL_GENESIS, ExternalHarness, Item
@@ -31,31 +26,6 @@ VALIDITY_GENESIS = replace(
     ),
     parameters=replace(EXTERNAL_GENESIS.parameters, upload_deposit=DEPOSIT),
 )
-
-
-class TransparentCircuits:
-    """Makes proofs that are only their public inputs, for tests of the rules around proofs.
-
-    The library's verifier is replaced by one that accepts exactly the proofs which this object has made.
-    """
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.batches = 0
-        self._made: set[bytes] = set()
-        monkeypatch.setattr(native.extension, "verify_proof", lambda _, proof: proof if proof in self._made else None)
-
-    def prove_batch(self, inputs: bytes) -> bytes:
-        self.batches += 1
-        return inputs[:64]
-
-    def fold(self, batch: bytes, previous: bytes | None) -> bytes:
-        assert previous is None or previous[32:64] == batch[:32]
-        self._made.add(proof := (previous or batch)[:32] + batch[32:] + FOLD_KEY_DIGEST)
-        return proof
-
-    def aggregate(self, folds: Sequence[bytes]) -> bytes:
-        self._made.add(proof := b"".join(fold[:64] for fold in fill_slots(folds)))
-        return proof
 
 
 def pay(name: str, *arguments: Argument, signer: Address = ALICE, rollup: RollupId = DELTA) -> Leg:
@@ -103,9 +73,7 @@ class ValidityLog:
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
         return make_ledger(definition, self.get_backlog(rollup), balances)
 
-    def fold(
-        self, circuits: TransparentCircuits, rollup: RollupId = DELTA, previous: Checkpoint | None = None
-    ) -> Folded:
+    def fold(self, circuits: SimulatedCircuits, rollup: RollupId = DELTA, previous: Checkpoint | None = None) -> Folded:
         arguments = self.genesis.get_rollup(rollup), self.get_backlog(rollup), self.make_ledger(rollup)
         return fold_backlog(circuits, *arguments, previous, lambda _: None)
 

@@ -1,4 +1,4 @@
-"""The handler for the statements of specs/validity.md."""
+"""The handlers for specs/validity.md."""
 
 from __future__ import annotations
 
@@ -6,7 +6,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.state import list_genesis_balances, make_domain
 from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
+from sequencer.testing.conformance.handlers.execution import run_blocks
 from sequencer.testing.conformance.vectors import Json, from_hex
+from sequencer.testing.simulated_proofs import accept_simulated_proofs
 
 
 def _run_steps(given: Json) -> Json:
@@ -28,4 +30,9 @@ def _run_steps(given: Json) -> Json:
     }
 
 
-HANDLERS = {"validity_statement": _run_steps}
+def _run_blocks(given: Json) -> Json:
+    with accept_simulated_proofs():
+        return run_blocks(given)
+
+
+HANDLERS = {"validity_statement": _run_steps, "execution_validity": _run_blocks}

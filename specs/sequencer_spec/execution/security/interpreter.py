@@ -21,6 +21,7 @@ from sequencer_spec.execution.quotas import SYSTEM
 from sequencer_spec.execution.security import steps
 from sequencer_spec.execution.security.rollup import SecuredRollup, compute_chain
 from sequencer_spec.execution.security.uploads import Uploads
+from sequencer_spec.execution.security.validity import PAYMENT_GAS, ValidityRollup
 from sequencer_spec.execution.security.witness import PartialTree
 from sequencer_spec.execution.staking import Stake
 from sequencer_spec.execution.vm import BALANCE_VMS, State
@@ -28,11 +29,12 @@ from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.attestation import Assertion, ExecutorCertificate, Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.genesis import Genesis, Security
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Address, Digest, RollupId
 from sequencer_spec.types.steps import Applied, Step, StepResult, Void
-from sequencer_spec.types.uploads import Challenge, UploadContent
+from sequencer_spec.types.uploads import Challenge, UploadContent, ValidityProof
+from sequencer_spec.validity import simulate_proof
 
 GAS_PER_WORK = 32_000
 MAX_EXCLUSIVE_MS = 60_000
@@ -54,6 +56,11 @@ class SecuredInterpreter(EthereumInterpreter):
         super().__init__(genesis)
         rollups = [each for each in genesis.rollups if each.is_secured]
         self.secured = {each.id: SecuredRollup(each, compute_state_root(self.base[each.id])) for each in rollups}
+        self.proven = {
+            each.id: ValidityRollup(each, genesis.chain_id) for each in rollups if each.security is Security.VALIDITY
+        }
+        """The validity rollups among them."""
+        self.secured |= self.proven
         self.uploads = Uploads(self.accounts, self.parameters.upload_deposit)
         self.signers: dict[Digest, int] = {}
         """The seats that certified each YES on an undecided bundle, by the digest of the attestation (W5)."""
@@ -78,7 +85,9 @@ class SecuredInterpreter(EthereumInterpreter):
         """W4."""
         gas = super()._count_gas(bundle)
         for rollup in self.secured.keys() & bundle.rollups:
-            if declared := gas.get(rollup):
+            if rollup in self.proven:
+                execution = PAYMENT_GAS
+            elif declared := gas.get(rollup):
                 execution = declared + min(160_000, 5 * max(0, declared - 21_000))
             else:
                 execution = GAS_PER_WORK * count_work(bundle)
@@ -87,7 +96,9 @@ class SecuredInterpreter(EthereumInterpreter):
 
     def _check_payer(self, entry: LogEntry, bundle: Bundle) -> str:
         """W6."""
-        is_full = any(self.secured[rollup].is_full for rollup in self.secured.keys() & bundle.rollups)
+        is_full = any(
+            self.secured[each].refuses(not bundle.decide_within) for each in self.secured.keys() & bundle.rollups
+        )
         return super()._check_payer(entry, bundle) or ("PENDING_FULL" if is_full and not entry.is_forced else "")
 
     def _takes_deposit(self, message: CrossRollupMessage) -> bool:
@@ -154,6 +165,8 @@ class SecuredInterpreter(EthereumInterpreter):
         signers = {key: self.signers.pop(verdict.digest, 0) for key, verdict in entry.certificates.items()}
         for rollup in self.secured.keys() & entry.access if status is Status.COMMIT else ():
             bits = signers.get((rollup, entry.compute_assumption(rollup)), 0)
+            if rollup in self.proven:
+                self.proven[rollup].add_payment(_make_step(entry, rollup), self.rollups)
             self.secured[rollup].add_step(_make_step(entry, rollup), bits, self._block)
 
     def run(self, entry: LogEntry, rollup: RollupId) -> LegsResult:
@@ -179,7 +192,7 @@ class SecuredInterpreter(EthereumInterpreter):
     def run_step(self, rollup: RollupId, state: State, step: Step) -> steps.StepRun:
         """Run a step on a whole state (W9, W14)."""
         if rollup not in self.external_evms:
-            return steps.run_step(PartialTree.from_state(state), step, rollup, self.rollups)
+            return steps.run_step(PartialTree.from_state(state), step, rollup, self.rollups, rollup in self.proven)
         chain, exports = self.load_external_evm(rollup, state), list[CrossRollupMessage]()
         if step.message is not None:
             chain.credit(step.message.to[12:], step.message.amount * GWEI)
@@ -224,6 +237,12 @@ class SecuredInterpreter(EthereumInterpreter):
         except DecodeError:
             self.uploads.settle(account, is_refunded=False)
             return "UPLOAD_MALFORMED"
+        if isinstance(content, ValidityProof):
+            if self._is_current(content):
+                self.uploads.enqueue(account, 0)
+                return ""
+            self.uploads.settle(account, is_refunded=True)
+            return "UPLOAD_STALE"
         assertion, secured = content.assertion, self.secured.get(content.assertion.rollup)
         if secured is not None and isinstance(content, Challenge) and secured.find_target(assertion):
             self.uploads.enqueue(account, assertion.rollup)
@@ -243,8 +262,33 @@ class SecuredInterpreter(EthereumInterpreter):
         return ""
 
     def _verify_upload(self, account: Address) -> None:
+        """W8, Z6."""
+        content: Challenge | ValidityProof = decode(self.uploads.open[account].data, UploadContent)
+        if isinstance(content, Challenge):
+            self._verify_challenge(account, content)
+        else:
+            self.uploads.settle(account, is_refunded=not self._is_current(content) or self._verify_proof(content))
+
+    def _is_current(self, proof: ValidityProof) -> bool:
+        return all(each.rollup in self.proven and self.proven[each.rollup].is_current(each) for each in proof.rollups)
+
+    def _verify_proof(self, proof: ValidityProof) -> bool:
+        """Return whether a current proof is valid, and if so finalize its segments (Z6)."""
+        parts = []
+        for each in proof.rollups:
+            if (last := self.proven[each.rollup].compute_last_state(each)) is None:
+                return False
+            parts.append((self.proven[each.rollup], each, last))
+        if proof.proof != simulate_proof([rollup.compute_transition(each, last) for rollup, each, last in parts]):
+            return False
+        for rollup, each, last in parts:
+            rollup.accept(each, last, self._block)
+            while rollup.final < each.end_segment:
+                self._finalize(rollup)
+        return True
+
+    def _verify_challenge(self, account: Address, challenge: Challenge) -> None:
         """W12."""
-        challenge: Challenge = decode(self.uploads.open[account].data, Challenge)
         assertion, digests, index = challenge.assertion, challenge.step_digests, challenge.index
         secured = self.secured[assertion.rollup]
         secured.queued_challenges -= 1

@@ -113,9 +113,8 @@ class SecuredRollup:
     def _count_steps(self, segments: int) -> int:
         return sum(len(each.signers) for each in self.segments[:segments])
 
-    @property
-    def is_full(self) -> bool:
-        """Whether the rollup admits no further bundle (W6)."""
+    def refuses(self, is_escape: bool) -> bool:
+        """Return whether the rollup has no room for a further bundle (W6)."""
         return self.closed - len(self.assertions) >= MAX_UNASSERTED_SEGMENTS
 
     def add_step(self, step: Step, signers: int, block: BlockPosition) -> None:

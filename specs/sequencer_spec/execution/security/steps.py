@@ -17,6 +17,7 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.cross_rollup import CrossRollupMessage
 from sequencer_spec.types.primitives import Digest, RollupId, StateValue
 from sequencer_spec.types.steps import Applied, Step, StepResult, Void
+from sequencer_spec.validity import AMOUNT_LIMIT
 
 L1_DESTINATION = 0
 MIN_WITHDRAWAL_GWEI = 1_000_000
@@ -76,7 +77,9 @@ def make_applied(
     return StepRun(Applied(root, *exports), "", writes)
 
 
-def run_step(tree: PartialTree, step: Step, rollup: RollupId, rollups: RollupTable) -> StepRun:
+def run_step(
+    tree: PartialTree, step: Step, rollup: RollupId, rollups: RollupTable, is_validity: bool = False
+) -> StepRun:
     """Run a step and update the tree, or raise `InvalidError` if the tree's witness is invalid."""
     journal = _Journal(tree)
     try:
@@ -84,10 +87,23 @@ def run_step(tree: PartialTree, step: Step, rollup: RollupId, rollups: RollupTab
         if isinstance(exports, str):
             return make_void(step, rollup, exports)
         writes = {key: value for key, value in journal.writes.items() if not key.startswith((OUTBOX, WITHDRAWN))}
+        if is_validity:
+            if any(int(value) >= AMOUNT_LIMIT for value in writes.values()):
+                return make_void(step, rollup, "OVERFLOW")
+            writes |= _record_leaves(tree, writes)
         tree.update(writes)
     except LoadError:
         return make_void(step, rollup, "WITNESS_LIMIT")
     return make_applied(step, rollup, tree.root, exports, writes)
+
+
+def _record_leaves(tree: PartialTree, writes: State) -> State:
+    """Return the writes that record a balance which a payment creates for the first time (Z9)."""
+    count = int(tree.get("leaves"))
+    for key in writes:
+        if not tree.get(key) and not tree.get(f"has_leaf/{key}"):
+            return {"leaves": count + 1, f"leaf/{count}": key.encode(), f"has_leaf/{key}": 1}
+    return {}
 
 
 def _run(journal: _Journal, step: Step, rollup: RollupId, rollups: RollupTable) -> list[CrossRollupMessage] | str:

@@ -15,6 +15,7 @@ from sequencer_spec.generators.execution import (
     outcomes,
     security,
     staking,
+    validity,
     waiting,
     wrappers,
 )
@@ -73,6 +74,12 @@ HANDLERS = [
         f"Optimistic rollups. Their Ethereum code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         security.SECURITY.list_cases,
+    ),
+    Handler(
+        "execution_validity",
+        f"Validity rollups.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{validity.PROOF_DESCRIPTION}",
+        run_blocks,
+        validity.VALIDITY.list_cases,
     ),
     Handler(
         "execution_encrypted",

@@ -7,8 +7,18 @@ from dataclasses import replace
 
 from sequencer_spec.encoding import U64_MAX, encode
 from sequencer_spec.generators.case import Case, to_hex
-from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL, balance, make_genesis, make_rollup
+from sequencer_spec.generators.execution.network import (
+    ALICE,
+    ALPHA,
+    BOB,
+    CAROL,
+    DELTA,
+    balance,
+    make_genesis,
+    make_rollup,
+)
 from sequencer_spec.generators.execution.security import make_secured_genesis
+from sequencer_spec.generators.execution.validity import make_validity_genesis
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import list_validators
 from sequencer_spec.types.genesis import Genesis
@@ -31,6 +41,12 @@ def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
 def _fund_secured_evm() -> Genesis:
     genesis, funded = make_secured_genesis(has_evm=True, has_l1=True), make_secured_genesis(has_evm=True)
     rollups = (funded.get_rollup(each.id) if each.is_secured and each.chain_id else each for each in genesis.rollups)
+    return replace(genesis, rollups=tuple(rollups))
+
+
+def _change_validity(rollup: int, key: str, value: int) -> Genesis:
+    genesis = make_validity_genesis()
+    rollups = (replace(each, state=((key, value),)) if each.id == rollup else each for each in genesis.rollups)
     return replace(genesis, rollups=tuple(rollups))
 
 
@@ -63,6 +79,19 @@ def list_cases() -> Iterator[Case]:
             False,
         ),
         ("a key under withdrawn/ is invalid", "S10.3", _add_rollup({"withdrawn/00": 1}), False),
+        ("a validity rollup starts with a proven state", "Z1.2 Z2.3", make_validity_genesis(), True),
+        (
+            "a validity rollup with a key that is no balance is invalid",
+            "Z1.2",
+            _change_validity(DELTA, "kv/a", 1),
+            False,
+        ),
+        (
+            "a supply of 2^62 beside a validity rollup is invalid",
+            "Z1.2",
+            _change_validity(ALPHA, balance(BOB, "gold"), 2**62),
+            False,
+        ),
         ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
     ):
         yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
@@ -27,6 +28,7 @@ from sequencer.protocol.security.uploads import ProvenSegments, UploadContent, V
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, pack
 from sequencer.protocol.validity.state import make_domain
 from sequencer.protocol.validity.step import UNFUNDED, hash_balance_key
+from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from tests.support.core.execution import (
     ACCOUNTS,
     ALICE,
@@ -40,7 +42,7 @@ from tests.support.core.execution import (
 )
 from tests.support.core.external_rollups import DELTA, EPSILON, EXECUTOR_SIGNERS, declare, yes_verdict
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_segment, make_next_segment
-from tests.support.core.validity import VALIDITY_GENESIS, TransparentCircuits, ValidityLog, pay
+from tests.support.core.validity import VALIDITY_GENESIS, ValidityLog, pay
 from tests.support.errors import raises
 from tests.support.validity import (
     AGGREGATE_PATH,
@@ -56,8 +58,9 @@ TRANSFER = pay("transfer", "USD", BOB, 1)
 
 
 @pytest.fixture
-def circuits(monkeypatch: pytest.MonkeyPatch) -> TransparentCircuits:
-    return TransparentCircuits(monkeypatch)
+def circuits() -> Iterator[SimulatedCircuits]:
+    with accept_simulated_proofs():
+        yield SimulatedCircuits()
 
 
 def list_slashed(log: ValidityLog) -> list[int]:
@@ -184,7 +187,7 @@ def draw_legs(rng: random.Random) -> tuple[Leg, ...]:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: TransparentCircuits, seed: int) -> None:
+def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: SimulatedCircuits, seed: int) -> None:
     """Lying executors certify everything, so every failure of the VM must be a void payment."""
     rng, log, kinds = random.Random(seed), ValidityLog(), set()
     for _ in range(40):
@@ -215,7 +218,7 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Transpa
 
 
 def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_proven(
-    circuits: TransparentCircuits,
+    circuits: SimulatedCircuits,
 ) -> None:
     log, payee = ValidityLog(add_l1(VALIDITY_GENESIS)), b"\7" * 20
     deposits = (Deposit(L1_SENDER, DELTA, ALICE, gwei) for gwei in (3 * MIN_WITHDRAWAL_GWEI, AMOUNT_LIMIT))
@@ -230,7 +233,7 @@ def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_prove
     assert log.executor.get_balance(DELTA, ALICE, "eth") == MIN_WITHDRAWAL_GWEI
 
 
-def test_Z9_new_prover_gets_the_order_of_emptied_and_refilled_leaves(circuits: TransparentCircuits) -> None:
+def test_Z9_new_prover_gets_the_order_of_emptied_and_refilled_leaves(circuits: SimulatedCircuits) -> None:
     log, first, second = ValidityLog(), b"\2" * 32, b"\1" * 32
     log.escape(
         pay("transfer", "USD", first, BALANCE),
@@ -254,7 +257,7 @@ def test_Z9_executor_that_lacks_unproven_steps_serves_no_balances() -> None:
     assert log.executor.engine.find_final_state(DELTA) is None
 
 
-def test_Z9_prover_continues_after_its_last_saved_batch(circuits: TransparentCircuits) -> None:
+def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircuits) -> None:
     log, saved = ValidityLog(), list[Checkpoint]()
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1), *[TRANSFER] * 39)
     log.escape(*[TRANSFER] * 40)
@@ -268,7 +271,7 @@ def test_Z9_prover_continues_after_its_last_saved_batch(circuits: TransparentCir
     assert log.upload(whole) == "accepted"
 
 
-def test_Z6_fold_may_start_from_the_genesis_or_the_proven_state_only(circuits: TransparentCircuits) -> None:
+def test_Z6_fold_may_start_from_the_genesis_or_the_proven_state_only(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1))
     first = log.fold(circuits)
@@ -289,7 +292,7 @@ def test_Z6_fold_may_start_from_the_genesis_or_the_proven_state_only(circuits: T
     assert log.upload(longer._replace(segments=replace(longer.segments, void_steps=(0,)))) == "accepted"
 
 
-def test_Z6_proof_for_another_rollup_is_refused(circuits: TransparentCircuits) -> None:
+def test_Z6_proof_for_another_rollup_is_refused(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(TRANSFER, replace(TRANSFER, rollup=EPSILON))
     delta, epsilon = log.fold(circuits), log.fold(circuits, EPSILON)
@@ -297,7 +300,7 @@ def test_Z6_proof_for_another_rollup_is_refused(circuits: TransparentCircuits) -
     assert log.upload(delta._replace(segments=epsilon.segments)) == "refused"
 
 
-def test_Z6_proof_that_another_overtakes_in_the_queue_keeps_its_deposit(circuits: TransparentCircuits) -> None:
+def test_Z6_proof_that_another_overtakes_in_the_queue_keeps_its_deposit(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(pay("send", ALPHA, "USD", BOB, 5))
     folded, balance = log.fold(circuits), log.validator.engine.get_fee_balance(BOB)
@@ -314,7 +317,7 @@ def test_Z6_proof_with_a_repeated_rollup_or_void_step_or_an_unreduced_root_is_ma
 
 
 def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes_and_deliveries(
-    circuits: TransparentCircuits, monkeypatch: pytest.MonkeyPatch
+    circuits: SimulatedCircuits, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS", 2)
     monkeypatch.setattr(segments, "MAX_UNPROVEN_STEPS_FOR_ESCAPES", 3)

@@ -1,0 +1,226 @@
+"""Cases for validity.md, in which `delta` and `epsilon` are validity rollups.
+
+Bob and Carol own the first two seats of delta, which sign by default. A step of block 1 can be proven in block 3.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, CAROL, DELTA, EPSILON, GAMMA, balance
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, leg, op, put, ref
+from sequencer_spec.generators.execution.security import make_secured_genesis
+from sequencer_spec.generators.inbox import deposit
+from sequencer_spec.generators.samples import fill
+from sequencer_spec.merkle import MerklePath
+from sequencer_spec.poseidon import to_bytes
+from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg
+from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.genesis import Genesis, Rollup, Security
+from sequencer_spec.types.primitives import RollupId
+from sequencer_spec.types.uploads import ProvenSegments, ValidityProof
+from sequencer_spec.validity import ValidityState, simulate_proof
+
+PROOF_DESCRIPTION = """
+    These cases replace the verifier. A proof is valid exactly if it is the ASCII text `simulated` followed by its
+    public inputs (Z5, Z7).
+    """
+PAY, OVERDRAFT = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 900), signer=BOB)
+SEND = leg(DELTA, op("send", EPSILON, "usd", CAROL, 7))
+
+
+def make_validity_genesis(**options: Any) -> Genesis:
+    """Make delta and epsilon validity rollups."""
+    genesis = make_secured_genesis(**options)
+
+    def convert(rollup: Rollup) -> Rollup:
+        state = ((balance(ALICE), 1000),) if rollup.id == DELTA else ()
+        return replace(rollup, state=state, gas_per_second=4_000_000, security=Security.VALIDITY)
+
+    rollups = (convert(each) if each.id in (DELTA, EPSILON) else each for each in genesis.rollups)
+    return replace(genesis, rollups=tuple(rollups))
+
+
+VALIDITY = Suite(make_validity_genesis, executes=DELTA)
+
+
+def _escape(s: Scenario, *legs: Leg) -> None:
+    """Commit each leg as a step, and go to the first block in which their segment is closed."""
+    for each in legs:
+        s.bundle(each, within=0)
+    s.advance(2)
+
+
+def _prove(s: Scenario, *rollups: RollupId, is_from_genesis: bool = False) -> ValidityProof:
+    """Return the honest proof of all closed segments."""
+    parts, transitions = [], []
+    for number in rollups or (DELTA,):
+        rollup = s.interpreter.proven[number]
+        state = ValidityState.from_genesis(s.genesis.chain_id, number, dict(rollup.rollup.state))
+        first_segment, first = 0 if is_from_genesis else rollup.final, state.compute_digest()
+        for index, segment in enumerate(rollup.segments[: rollup.closed]):
+            first = state.compute_digest() if index == first_segment else first
+            for step in range(segment.first_step, segment.first_step + len(segment.signers)):
+                state.run(step, *rollup.payments[step][:3])
+        tree = to_bytes(state.compute_root()), len(state.balances)
+        parts.append(ProvenSegments(number, first_segment, rollup.closed, *tree, tuple(state.void_steps)))
+        transitions.append((first, state.compute_digest()))
+    return ValidityProof(tuple(parts), simulate_proof(transitions))
+
+
+def _change(proof: ValidityProof, **changes: Any) -> ValidityProof:
+    return replace(proof, rollups=(replace(proof.rollups[0], **changes), *proof.rollups[1:]))
+
+
+def _upload(s: Scenario, proof: ValidityProof, expect: str = "COMMIT", payer: bytes = ALICE) -> None:
+    data = encode(proof)
+    s.bundle(leg(0, op("upload", len(data), 0), signer=payer, entries=[data]), payer=payer, expect=expect)
+
+
+def _expect(s: Scenario, proof: ValidityProof, *final: int) -> None:
+    """Upload a proof, end the block, and check the number of final segments of delta and of epsilon."""
+    _upload(s, proof)
+    s.advance()
+    assert tuple(each.final for each in s.interpreter.proven.values())[: len(final)] == final
+
+
+def _deliver(s: Scenario, step: int, expect: str = "COMMIT") -> None:
+    export = s.interpreter.proven[DELTA].payments[step].export
+    assert export is not None
+    s.add_delivery(MessageDelivery(export, 0, MerklePath(0, 0, ())), expect=expect)
+
+
+@VALIDITY.case("a bundle that is not one payment is inadmissible", "Z1.1")
+def _(s: Scenario) -> None:
+    transfer = PAY.operations[0]
+    for legs in (
+        [PAY, PAY],
+        [leg(DELTA, transfer, transfer)],
+        [leg(DELTA)],
+        [put(DELTA)],
+        [leg(DELTA, AtLeast(balance(ALICE), 1), transfer)],
+        [leg(DELTA, op("transfer", "usd", "bob", 5))],
+        [leg(DELTA, op("send", "usd", BOB, 5))],
+        [leg(DELTA, op("transfer", "usd", BOB, 0))],
+        [leg(DELTA, op("transfer", "usd", BOB, 2**62))],
+        [leg(DELTA, op("withdraw", BOB[:20], 999_999))],
+    ):
+        s.bundle(*legs, expect="MALFORMED")
+    s.bundle(leg(DELTA, op("burn", "usd", 5)), leg(ALPHA, op("mint", "usd", BOB, 5)), expect="NOT_FINAL")
+    s.bundle(leg(DELTA, HeightWindow(0, 9), op("transfer", "usd", BOB, 2**62 - 1)), within=0)
+
+
+@VALIDITY.case("a mint, an amount from another rollup and a delivery are payments", "Z3.2")
+def _(s: Scenario) -> None:
+    s.bundle(leg(ALPHA, op("send", DELTA, "usd", BOB, 6)))
+    s.yes(s.bundle(leg(ALPHA, op("burn", "usd", 7)), leg(DELTA, op("mint", "usd", CAROL, 7))))
+    s.yes(s.bundle(leg(ALPHA, op("transfer", "usd", BOB, 8)), leg(DELTA, op("transfer", "usd", BOB, ref(0, "amount")))))
+    s.advance()
+    s.deliver(ALPHA, 1)
+    s.advance(2, restart=True)
+    _expect(s, _prove(s), 1)
+
+
+@VALIDITY.case("a step that fails whatever the balances is a payment from the key 1", "Z3.2", is_negative=True)
+def _(s: Scenario) -> None:
+    _escape(
+        s,
+        leg(DELTA, HeightWindow(5, 9), *PAY.operations),
+        leg(DELTA, *PAY.operations, access={}),
+        leg(DELTA, op("transfer", "no asset", BOB, 5)),
+        leg(DELTA, op("transfer", "usd", b"bob", 5)),
+        leg(DELTA, op("send", GAMMA, "usd", BOB, 5)),
+        leg(DELTA, op("withdraw", BOB[:20], 1_000_000)),
+    )
+    assert _prove(s).rollups[0].void_steps == tuple(range(6))
+    _expect(s, _prove(s), 1)
+
+
+@VALIDITY.case("a proof releases a true export, and slashes those who certified a void one", "Z3.2 Z6.2 Z6.3")
+def _(s: Scenario) -> None:
+    s.yes(s.bundle(SEND))
+    s.yes(s.bundle(OVERDRAFT), is_false=True)
+    s.advance(2)
+    _deliver(s, 0, "NO_PROOF")
+    _expect(s, proof := _prove(s), 1)
+    s.advance(restart=True)
+    _deliver(s, 0)
+    _deliver(s, 1, "NO_PROOF")
+    _upload(s, proof, "UPLOAD_STALE")
+    assert all(s.interpreter.staking.stakes[each].is_slashed for each in (BOB, CAROL))
+
+
+@VALIDITY.case("a proof with a false statement or invalid bytes loses its deposit", "Z6.2 Z6.4", is_negative=True)
+def _(s: Scenario) -> None:
+    _escape(s, SEND, OVERDRAFT, leg(EPSILON, *PAY.operations))
+    _escape(s, PAY)
+    proof = _prove(s)
+    for false in (
+        *(_change(proof, void_steps=steps) for steps in ((), (0, 1), (1, 3), (1, 2**64 - 1))),
+        _change(proof, end_segment=1),
+        _change(proof, root=fill(1)),
+        _change(proof, size=2),
+        _change(proof, rollup=EPSILON, end_segment=1, void_steps=()),
+        replace(proof, proof=proof.proof[1:]),
+        replace(proof, proof=proof.proof[:-32] + fill(0)),
+    ):
+        _expect(s, false, 0, 0)
+    _expect(s, proof, 2, 0)
+
+
+@VALIDITY.case("a proof that cannot be decoded loses its deposit", "Z6")
+def _(s: Scenario) -> None:
+    _escape(s, OVERDRAFT)
+    proof = _prove(s)
+    for malformed in (
+        replace(proof, rollups=()),
+        replace(proof, rollups=proof.rollups * 2),
+        _change(proof, void_steps=(0, 0)),
+        _change(proof, root=fill(255)),
+    ):
+        _upload(s, malformed, "UPLOAD_MALFORMED")
+
+
+@VALIDITY.case("a fold starts from the genesis or the proven state, and any other proof is stale", "Z6.1 Z6.2")
+def _(s: Scenario) -> None:
+    _escape(s, OVERDRAFT)
+    _expect(s, _prove(s), 1)
+    _escape(s, PAY)
+    _upload(s, _prove(s))
+    _upload(s, _prove(s), payer=BOB)
+    _escape(s, PAY)
+    s.bundle(PAY, within=0)
+    changes: dict[str, int]
+    for changes in ({"first_segment": 1}, {"end_segment": 2}, {"end_segment": 4}, {"rollup": ALPHA}, {"rollup": 7}):
+        _upload(s, _change(_prove(s), **changes), "UPLOAD_STALE")
+    _expect(s, _prove(s, is_from_genesis=True), 3)
+
+
+@VALIDITY.case("one aggregate covers both ends of a transfer between two rollups", "Z6.3 Z7.1")
+def _(s: Scenario) -> None:
+    _escape(s, SEND)
+    _expect(s, _prove(s), 1, 0)
+    _deliver(s, 0)
+    _escape(s, PAY, leg(EPSILON, op("transfer", "usd", BOB, 7), signer=CAROL))
+    proof = _prove(s, DELTA, EPSILON, is_from_genesis=True)
+    _expect(s, replace(proof, rollups=proof.rollups[:1]), 1, 0)
+    _expect(s, proof, 2, 1)
+
+
+@VALIDITY.case("a deposit is a credit, and a withdrawal leaves once it is proven", "Z3.2 Z6.3", has_l1=True)
+def _(s: Scenario) -> None:
+    with s.segment():
+        s.entry(deposit(DELTA, ALICE, 3_000_000), "deposit")
+        s.entry(deposit(DELTA, BOB, 2**62), "deposit that no balance can hold")
+    _escape(s, *[leg(DELTA, op("withdraw", BOB[:20], 2_000_000))] * 2)
+    assert _prove(s).rollups[0].void_steps == (1, 3)
+    _expect(s, _prove(s), 1)
+
+
+@VALIDITY.case("each payment takes a million gas", "Z8.1")
+def _(s: Scenario) -> None:
+    for _ in range(8):
+        s.bundle(PAY, within=0)
+    s.bundle(PAY, within=0, expect="GAS_FULL")
