@@ -110,6 +110,8 @@ class Sample:
     """None without an L1."""
     unread_gwei: int = 0
     """The reserves of ether of the plug-in rollups that the sample lacks."""
+    secured: Mapping[str, int] = field(default_factory=dict)
+    """The ids of the secured rollups among `rollups`. An export that is not final is only in their reserves (W7)."""
 
 
 def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:
@@ -153,11 +155,13 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
         totals[f"wei on {rollup}"] = sum(map(int.from_bytes, balances)) + sample.burned_wei[rollup]
     totals |= {f"wei on {rollup}": wei for rollup, wei in sample.client_wei.items()}
     if sample.is_complete:
-        totals |= sum_assets(sample.rollups.values())
+        totals |= _sum_supplies(sample)
+        yield from _check_secured_reserves(sample)
     if sample.deposits is not None:
         deposited = {f"wei on {rollup}": gwei * WEI_PER_GWEI for rollup, gwei in sample.deposits.evm_rollups.items()}
         if sample.is_complete:
-            totals[ETHER] = totals.get(ETHER, 0) + _sum_other_ether(sample)
+            withdrawn = _sum_withdrawn_keys([sample.system, *sample.rollups.values()]).total()
+            totals[ETHER] = totals.get(ETHER, 0) + withdrawn + sample.unread_gwei
             deposited[ETHER] = sample.deposits.elsewhere
         for name, amount in deposited.items():
             if (total := totals.pop(name)) != amount:
@@ -186,16 +190,32 @@ def _sum_withdrawn_keys(states: Iterable[State]) -> Counter[str]:
     return totals
 
 
-def _sum_other_ether(sample: Sample) -> int:
-    """Return the gwei outside EVM rollups that `sum_assets` omits: withdrawals, and deposits that await a decision."""
+def _read_counts(system: State, prefix: str) -> Counter[str]:
+    return Counter({key.removeprefix(prefix): int(value) for key, value in system.items() if key.startswith(prefix)})
+
+
+def _sum_supplies(sample: Sample) -> Counter[str]:
+    """Return what the rollups hold, and the deposits and final exports that have yet to arrive."""
+    totals = sum_assets(state for name, state in sample.rollups.items() if name not in sample.secured)
+    for rollup in sample.secured.values():
+        totals.update(_read_counts(sample.system, f"reserve/{rollup}/"))
     admitted = {
         key: value
         for state in sample.rollups.values()
         for key, value in state.items()
         if key.startswith("outbox/") and key.replace("outbox", "inbox") in sample.system
     }
-    waiting = int(sample.system.get(f"in_transit/{ETHER}", 0)) - sum_assets([admitted])[ETHER]
-    return _sum_withdrawn_keys([sample.system, *sample.rollups.values()]).total() + waiting + sample.unread_gwei
+    waiting = _read_counts(sample.system, "in_transit/")
+    waiting.subtract(sum_assets([admitted]))
+    totals.update({asset: amount for asset, amount in waiting.items() if sample.secured or asset == ETHER})
+    return totals
+
+
+def _check_secured_reserves(sample: Sample) -> Iterator[Violation]:
+    for name, rollup in sample.secured.items():
+        uncovered = sum_assets([sample.rollups[name]]) - _read_counts(sample.system, f"reserve/{rollup}/")
+        for asset, amount in uncovered.items():
+            yield Violation("conservation", sample.height, f"{name} has {amount} {asset} more than its reserve")
 
 
 def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str]:

@@ -94,3 +94,12 @@ def test_generated_cases_reach_every_kind_of_outcome() -> None:
     kinds |= {f"inadmissible {kind}" for kind in ("UNBALANCED", "BAD_REFERENCE", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE")}
     assert [kind for kind in sorted(kinds) if not counts[kind]] == []
     assert counts["commits"] > counts["aborts NO"]
+
+
+def test_generated_cases_with_an_optimistic_rollup_reach_every_kind_of_outcome() -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(12):
+        counts.update(run_case(seed, is_optimistic=True))
+    kinds = {"final segments", "final voids", "frauds", "messages", "restarts", "aborts UPLOAD_STALE"}
+    kinds |= {"aborts UPLOAD_NOT_ALLOWED", *(f"inadmissible {kind}" for kind in ("NOT_FINAL", "UNBONDED", "NO_PROOF"))}
+    assert [kind for kind in sorted(kinds) if not counts[kind]] == []

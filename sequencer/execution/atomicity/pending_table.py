@@ -192,6 +192,7 @@ class PendingTable:
     def make_participant(self, item: PendingItem, rollup: RollupId) -> Participant:
         """Build the item's state on one rollup, without ancestors."""
         # The size of a witness depends on the whole state, so steps must run in the order of the log (W2).
+        # mutant: steps_overtake
         access = None if rollup in self._secured else compute_access(item, rollup, self._tracers.get(rollup))
         participant = Participant(item, rollup, self.rollups[rollup].is_external, access)
         if item.bundle is not None:

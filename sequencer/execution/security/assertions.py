@@ -54,6 +54,7 @@ def may_assert(context: RollupContext, uploader: Address) -> bool:
     age_ms = context.block.time_ms - context.get_segment(context.progress.asserted).opened_ms
     is_overdue = age_ms >= min(parameters.challenge_ms, MAX_EXCLUSIVE_MS)
     has_executors = bonds.has_bonded_threshold(read, rollup, range(len(rollup.executors)), parameters)
+    # mutant: unbonded_account_asserts
     return bonds.is_bonded(read, get_liable_account(rollup, uploader), parameters) and (is_overdue or not has_executors)
 
 
@@ -63,6 +64,7 @@ def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequ
     end_root, effects = assertion.get_root(len(assertion.results)), progress.effects
     for step, result in zip(context.get_segment(assertion.segment).steps, assertion.results, strict=True):
         if _has_effect(result):
+            # mutant: void_slashed_at_assertion
             system.set(make_effect_key(rollup, step), encode(result))
             effects += 1
     record = AssertionRecord(assertion.digest, *context.block, end_root, tuple(accounts))
@@ -75,6 +77,7 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
     """Remove a false assertion and all later ones. Their segments remain, and are asserted again."""
     system, rollup, progress = context.system, context.rollup.id, context.progress
     effects = progress.effects
+    # mutant: later_assertions_kept
     for number in range(false.segment, progress.asserted):
         system.set(make_assertion_key(rollup, number), None)
         for step in context.get_segment(number).steps:
@@ -93,7 +96,7 @@ def finalize_next(context: RollupContext) -> bool:
     # mutant: queued_challenge_ignored
     if record is None or progress.queued_challenges:
         return False
-    # mutant: window_ignored
+    # mutant: window_ignored, window_ignores_time, window_ignores_heights
     if (
         block.time_ms < record.time_ms + parameters.challenge_ms
         or block.height < record.height + parameters.challenge_heights

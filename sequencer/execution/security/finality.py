@@ -31,6 +31,7 @@ def finalize_segment(context: RollupContext, root: Digest) -> None:
         result: StepResult = decode(effect, StepResult, key)
         if isinstance(result, Void):
             # Slashing any earlier would let a false root frame the signers of a correct YES.
+            # mutant: false_yes_unpunished
             bonds.slash(context, [rollup.seat_accounts[seat] for seat in segment.iterate_signers(step)], "W7", None)
             progress = _mark_void(context, progress, result.item_id, segment.last_height)
         elif result.export is not None:

@@ -68,6 +68,7 @@ class StepLog:
         if self.fraud is None:
             own = self.make_assertion(assertion.rollup, assertion.height, assertion.segment, len(assertion.results))
             if own is not None and own.start_root == assertion.start_root and own != assertion:
+                # mutant: watcher_overlooks_fraud
                 self.fraud = assertion
             else:
                 self.discard(assertion.segment + 1)

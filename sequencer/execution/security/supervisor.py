@@ -171,6 +171,7 @@ class Supervisor:
         vm = self._vm_factories[rollup](StateTree())
         assert isinstance(vm, StepVM)
         is_fraud = yield from challenges.decide_challenge(context, challenge, account, vm)
+        # mutant: failed_challenge_refunded
         self._uploads.settle(account, is_refunded=is_fraud)
 
 

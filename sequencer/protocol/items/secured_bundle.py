@@ -59,8 +59,10 @@ def check_secured_legs(bundle: Bundle, wrapper: Wrapper | None, rules: ItemRules
         if leg.rollup not in secured:
             continue
         path = f"item.body.legs[{index}]"
+        # mutant: secured_burn_accepted
         if any(operation.name == BURN for operation in leg.operations):
             return Rejection(Reason.NOT_FINAL, f"{path}.operations", f"must not burn on a secured rollup; {remedy}")
+        # mutant: secured_output_accepted
         if bundle.has_references and leg.rollup in bundle.exports:
             detail = "is on a secured rollup, whose outputs other rollups must not refer to; use a fixed amount"
             return Rejection(Reason.NOT_FINAL, path, detail)

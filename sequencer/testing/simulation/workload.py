@@ -82,6 +82,8 @@ class Workload:
     mix: Mix = DEFAULT_MIX
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
     """The next sequence number per payer and channel, assuming that all valid items are admitted."""
+    uses_secured: bool = False
+    """Whether legs go to secured rollups too, which refuse some of them (W3)."""
     _recent: list[tuple[Digest, bytes]] = field(default_factory=list)
     _funded: list[Address] = field(init=False)
 
@@ -91,10 +93,9 @@ class Workload:
 
     @property
     def rollups(self) -> list[Rollup]:
-        """The rollups that execute operations, apart from the secured ones."""
-        return [
-            each for each in self.genesis.rollups if each.leg_format is LegFormat.OPERATIONS and not each.is_secured
-        ]
+        """The rollups that execute operations."""
+        rollups = (each for each in self.genesis.rollups if each.leg_format is LegFormat.OPERATIONS)
+        return [each for each in rollups if self.uses_secured or not each.is_secured]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

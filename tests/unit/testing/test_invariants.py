@@ -165,3 +165,16 @@ def test_bundle_is_partial_if_markers_disagree_with_each_other_or_the_outcome(
     present: list[bool], is_committed: bool | None, expected: bool
 ) -> None:
     assert is_partial(present, is_committed) is expected
+
+
+def test_W7_exports_of_a_secured_rollup_count_at_every_stage() -> None:
+    def check(balance: int, system: dict[str, str], arrived: int = 0) -> int:
+        rollups = {"alpha": {"balance/gold/aa": str(arrived)}, "omega": {"balance/gold/aa": str(balance)}}
+        sample = Sample(1, rollups, {"deposit/aa": "90"} | system, secured={"omega": 2})
+        return len(list(check_conservation(sample, {"gold": 10, "the fee token": 90})))
+
+    assert check(7, {"reserve/2/gold": "10", "deposit/aa": "50", "upload_deposits": "40"}) == 0
+    assert check(7, {"reserve/2/gold": "7", "in_transit/gold": "3"}) == 0
+    assert check(7, {"reserve/2/gold": "7"}, arrived=3) == 0
+    assert check(7, {"reserve/2/gold": "7"}) == 1
+    assert check(10, {"reserve/2/gold": "7"}, arrived=3) == 1

@@ -32,6 +32,11 @@ def draw_executor_behaviour(seed: str) -> str:
     return random.Random(f"{seed}/executor behaviour").choice(list(EXECUTOR_BEHAVIOURS))
 
 
+def draw_seat_behaviour(seed: str) -> str:
+    """Return the seed's key in `SEAT_BEHAVIOURS`."""
+    return random.Random(f"{seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))
+
+
 class ExecutorCluster:
     """One node for each executor in the genesis and each one that joins later, numbered after the validators.
 
@@ -49,7 +54,7 @@ class ExecutorCluster:
         newcomers: Sequence[ExecutorIdentity] = (),
     ) -> None:
         self._behaviour = draw_executor_behaviour(environment.seed)
-        self.seat_behaviour = random.Random(f"{environment.seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))
+        self.seat_behaviour = draw_seat_behaviour(environment.seed)
         """That of the optimistic rollup's first two seats."""
         self.nodes: list[Executor] = []
         observers = Observers()

@@ -14,8 +14,11 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.testing.simulation.log_fuzzer.checks import LogChecker
 from sequencer.testing.simulation.log_fuzzer.generator import CaseConfig, LogGenerator, draw_config
 from sequencer.testing.simulation.log_fuzzer.nodes import NodeChecker
+from sequencer.testing.simulation.log_fuzzer.workload import GAMMA
 
 BLOCKS = 14
+OPTIMISTIC_BLOCKS = 30
+"""Enough for several segments to become final."""
 MAX_BUNDLES_PER_BLOCK = 7
 MAX_HOSTILE_PER_BLOCK = 2
 SUBSETS: tuple[tuple[RollupId, ...], ...] = ((), (1,), (2, 3), (1, 2, 3))
@@ -68,14 +71,18 @@ def make_config(seed: int) -> CaseConfig:
     )
 
 
-def run_case(seed: int) -> Counter[str]:
+def run_case(seed: int, is_optimistic: bool = False) -> Counter[str]:
     """Run the case for a seed and return event counts, such as "commits" and "restarts".
 
     Raises:
         InvariantError: A check failed.
     """
-    random, case = Random(~seed), Case(seed, make_config(seed))
-    for _ in range(BLOCKS):
+    random, config = Random(~seed), make_config(seed)
+    if is_optimistic:
+        compromised = frozenset({GAMMA} if seed % 4 == 2 else ())
+        config = replace(config, external=config.external | {GAMMA}, compromised=compromised, is_optimistic=True)
+    case = Case(seed, config)
+    for _ in range(OPTIMISTIC_BLOCKS if is_optimistic else BLOCKS):
         if random.random() < 0.08:
             case.toggle_executors(random.choice(sorted(case.generator.config.external)))
         case.generator.add_block(random.randint(0, MAX_BUNDLES_PER_BLOCK), random.randint(0, MAX_HOSTILE_PER_BLOCK))

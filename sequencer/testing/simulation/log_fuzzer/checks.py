@@ -10,12 +10,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.bundle import BURN, Bundle
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
-from sequencer.testing.invariants import is_partial, sum_assets
+from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
 
 MARKER = "kv/mark/"
@@ -55,7 +55,7 @@ class LogChecker:
         """The bundles that set each (rollup, marker). There are several if a client reused its legs."""
         self.arrived: Counter[Digest] = Counter()
         self._assets = sum_assets(generator.reference.states.values())
-        self._initial_fee_total = sum(generator.reference.fee_balances.values())
+        self._initial_fee_total = sum_fees(generator.reference.system_state)
         generator.listeners.append(self.on_block)
 
     def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
@@ -63,13 +63,30 @@ class LogChecker:
         self._check_decisions(header.height)
         reference = self._generator.reference
         states = reference.states
-        check_markers(self, states, set(reference.frozen), self.recent)
-        if not self._generator.config.compromised:
+        check_markers(self, states, self.lossy_rollups, self.recent)
+        if reference.secured:
+            self._check_reserves()
+        elif not self._generator.config.compromised:
             require(sum_assets(states.values()) == self._assets, "A20", "the supply of an asset changed")
+        if not self._generator.config.compromised:
             require(not reference.false_verdicts, "A9", f"false verdicts were certified: {reference.false_verdicts}")
             require(not reference.frozen, "A12", f"uncompromised rollups are frozen: {reference.frozen}")
-        total = sum(reference.fee_balances.values()) + reference.held + reference.burned
-        require(total == self._initial_fee_total, "A17", "fee balances, held fees and burned fees do not add up")
+        total = sum_fees(reference.accounts.entries | reference.uploads.entries) + reference.staking.staked
+        require(total == self._initial_fee_total, "A17", "fee balances, stakes, deposits and fees do not add up")
+
+    @property
+    def lossy_rollups(self) -> set[RollupId]:
+        """The rollups on which a committed bundle may have no effect, because they are frozen or its step is void."""
+        return {*self._generator.reference.frozen, *self._generator.reference.secured}
+
+    def _check_reserves(self) -> None:
+        """Check the supply by reserves, because open exports are in no state and false ones are in no true state."""
+        reserves = self._generator.reference.reserves
+        totals = Counter(reserves.in_transit)
+        for (_, asset), amount in reserves.held.items():
+            require(amount >= 0, "A24", f"a reserve of {asset} is negative")
+            totals[asset] += amount
+        require(totals == self._assets, "A20", "the supply of an asset changed")
 
     def _check_items(self, height: Height, items: Items, results: tuple[ItemResult, ...]) -> None:
         for (_, checked), result in zip(items, results, strict=True):
@@ -80,6 +97,7 @@ class LogChecker:
                 require(signed == checked.bundle.legs, "A1", "an admitted bundle was never signed")
                 require(result.item_id not in self.bundles, "A6", "a bundle was admitted twice")
                 self._check_access(checked.bundle)
+                self._check_secured_legs(checked.bundle)
                 self.bundles[result.item_id] = checked.bundle
                 self.positions[result.item_id] = height
                 for marker in find_markers(checked.bundle):
@@ -92,6 +110,12 @@ class LogChecker:
         undeclared = {leg.rollup for leg in bundle.legs if leg.access is None} - self._generator.config.external
         require(not (bundle.decide_within and undeclared), "A7", "a bundle waits for executors without an access set")
 
+    def _check_secured_legs(self, bundle: Bundle) -> None:
+        for rollup in self._generator.reference.secured:
+            burns = any(each.name == BURN for leg in bundle.legs if leg.rollup == rollup for each in leg.operations)
+            require(not burns, "W3", "a bundle burns on a secured rollup")
+            require(not bundle.exports.get(rollup), "W3", "a bundle uses the outputs of a secured rollup")
+
     def _check_decisions(self, height: Height) -> None:
         self.recent = [bundle_id for bundle_id in self.bundles if bundle_id not in self.decided]
         for decision in self._generator.reference.decisions:
@@ -102,7 +126,9 @@ class LogChecker:
                 require(
                     height < self.positions[bundle_id] + bundle.decide_within, "A8", "a bundle outlived its deadline"
                 )
-            elif not bundle.deps and bundle_id not in self.decided:
+            elif not (
+                bundle.deps or bundle_id in self.decided or bundle.rollups[0] in self._generator.reference.secured
+            ):
                 limit = self.positions[bundle_id] + self._generator.genesis.blocking_heights
                 require(height < limit, "A25", "an embedded bundle was blocked for too long")
 
@@ -111,11 +137,11 @@ class LogChecker:
         reference = self._generator.reference
         require(not reference.undecided, "A8", "items are still undecided at the end")
         require(reference.held == 0, "A17", "fees are still held at the end")
-        check_markers(self, reference.states, set(reference.frozen), self.bundles)
+        check_markers(self, reference.states, self.lossy_rollups, self.bundles)
 
 
 def check_markers(
-    log: LogChecker, states: dict[RollupId, State], frozen: set[RollupId], bundle_ids: Iterable[Digest]
+    log: LogChecker, states: dict[RollupId, State], lossy: set[RollupId], bundle_ids: Iterable[Digest]
 ) -> None:
     """Check that each bundle's markers are present in `states` if and only if it committed (A8)."""
     for bundle_id in bundle_ids:
@@ -123,7 +149,7 @@ def check_markers(
             if rollup in states:
                 is_marked = key in states[rollup]
                 is_committed = any(log.decided.get(writer) is Status.COMMIT for writer in log.writers[rollup, key])
-                if is_marked or rollup not in frozen:  # A frozen rollup applies no further commits.
+                if is_marked or rollup not in lossy:
                     outcome = "a commit is missing on" if is_committed else "an uncommitted bundle wrote to"
                     require(not is_partial([is_marked], is_committed), "A8", f"{outcome} rollup {rollup}")
 

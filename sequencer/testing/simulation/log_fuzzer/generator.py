@@ -32,12 +32,14 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.testing.byzantine import faulty_executor
+from sequencer.testing.simulation.log_fuzzer.optimistic import OptimisticItems
 from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
 from sequencer.testing.simulation.log_fuzzer.workload import (
     EXECUTOR_SIGNERS,
     EXECUTORS,
     VERIFIER,
     make_genesis,
+    make_optimistic,
     make_workload,
 )
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -70,6 +72,8 @@ class CaseConfig:
     """Rollups where two of the three executors are Byzantine, which is more than is tolerated (A12)."""
     room: int | None = None
     """The bytes that each rollup has left of its quota at the start, if they are scarce (A28)."""
+    is_optimistic: bool = False
+    """Whether the third rollup, which must be external, is optimistic (W1)."""
 
 
 def draw_config(random: Random, external: Iterable[RollupId] | None = None) -> CaseConfig:
@@ -130,10 +134,13 @@ class LogGenerator:
         self.random = Random(seed)
         self.config = config
         self.genesis = make_genesis(config.external, config.room)
+        if config.is_optimistic:
+            self.genesis = make_optimistic(self.genesis, self.random)
         self.reference = ReferenceInterpreter(self.genesis)
         self.workload = make_workload(self.genesis, self.random, config.undeclared)
         self.workload.peek = lambda rollup, key: int(str(self.reference.get_state(rollup, None).get(key, 0)))
         self.votes = OracleVotePool(self)
+        self._optimistic = OptimisticItems(self.reference, self.workload, self.random, self.sign)
         self.blocks: list[tuple[BlockHeader, Items]] = []
         self.crashed: set[RollupId] = set()
         self.counts: Counter[str] = Counter()
@@ -161,7 +168,8 @@ class LogGenerator:
         """Add a block with `bundles` client items, `hostile` forged items, and any certificates and deliveries."""
         height = self.height + 1
         items = [self.workload.make_item(height) for _ in range(bundles)]
-        for item in (*self._select_certificates(height), *self._relay(), *self._forge(hostile)):
+        others = self._optimistic.draw() if self.config.is_optimistic and bundles else ()
+        for item in (*self._select_certificates(height), *self._relay(), *self._forge(hostile), *others):
             items.insert(self.random.randint(0, len(items)), item)
         return self.add_items([self.check(item) for item in items])
 
@@ -174,7 +182,7 @@ class LogGenerator:
             height=parent.height + 1,
             parent_view=parent.view,
             parent_digest=parent.digest,
-            time_ms=parent.time_ms + 40,
+            time_ms=parent.time_ms + (500 if self.config.is_optimistic else 40),  # A segment lasts a second (W6).
             flags=0,
             cut=parent.cut,
         )
@@ -298,6 +306,9 @@ class LogGenerator:
             elif isinstance(checked, ExecutorCertificate) and isinstance(checked.attestation, HeartbeatAttestation):
                 self.counts["heartbeats"] += 1
         self.counts["freezes"] = len(self.reference.frozen)
+        for secured in self.reference.secured.values():
+            self.counts["final segments"], self.counts["frauds"] = secured.final, secured.frauds
+            self.counts["final voids"] = len(secured.voids)
         for decision in self.reference.decisions:
             kind = decision.reason.split(":")[0]
             self.counts[f"aborts {kind}" if kind else "commits"] += 1

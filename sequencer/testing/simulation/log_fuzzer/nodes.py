@@ -95,7 +95,7 @@ class NodeChecker:
     def compare(self, node: ExecutionNode) -> None:
         """Compare a node's state, suspensions and resolved heights with the reference."""
         reference, states = self._generator.reference, node.get_states()
-        check_markers(self._log, states, set(reference.frozen), self._log.recent)
+        check_markers(self._log, states, self._log.lossy_rollups, self._log.recent)
         for rollup, state in states.items():
             require(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")
             require(
@@ -118,6 +118,8 @@ class NodeChecker:
 
     def _compare_system(self, system: State) -> None:
         reference = self._generator.reference
+        if reference.secured and system != (whole := reference.system_state):
+            require(False, "W6", describe_difference(SYSTEM_NAMESPACE, system, whole))
         expected: State = {f"deposit/{payer.hex()}": amount for payer, amount in reference.fee_balances.items()}
         expected |= {f"sequence/{p.hex()}/{channel}": number for (p, channel), number in reference.sequences.items()}
         expected |= {"held": reference.held, "burned": reference.burned}
@@ -137,7 +139,7 @@ class NodeChecker:
         same = late.engine.commitment == self.nodes[0].engine.commitment
         require(same, "E2", "replaying the log gave a different commitment")
         self.compare(late)
-        check_markers(self._log, late.get_states(), set(self._generator.reference.frozen), self._log.bundles)
+        check_markers(self._log, late.get_states(), self._log.lossy_rollups, self._log.bundles)
 
     def check_end(self) -> None:
         """Check that no node has pending items."""
@@ -162,6 +164,8 @@ def find_violated_rule(actual: ItemResult, expected: ItemResult) -> str:
         "DELIVERED": "A19",
         "NO_PROOF": "A19",
         "RESERVE": "A24",
+        "UNBONDED": "W5",
+        "UPLOAD_": "W8",
     }
     rules |= {"STALE": "A9", "DUPLICATE": "A9", "UNFUNDED": "A17", "PENDING_FULL": "A3", "ACCESS": "A7"}
     reasons = (actual.reason, expected.reason)

@@ -6,7 +6,15 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import (
+    MIN_GAS_PER_SECOND,
+    Genesis,
+    GenesisExecutor,
+    GenesisValidator,
+    Rollup,
+    RollupKind,
+    Security,
+)
 from sequencer.protocol.crypto.signatures import SCHEME as SIGNATURE_SCHEME
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.items.bundle import AccessMode, AccessSet, Bundle, Leg, NonceIs, Operation, OutputReference
@@ -72,6 +80,17 @@ def make_genesis(external: frozenset[RollupId], room: int | None = None) -> Gene
         fee_balances=fee_balances,
         parameters=PARAMETERS,
     )
+
+
+def make_optimistic(genesis: Genesis, random: Random) -> Genesis:
+    """Make gamma, which must be external, an optimistic rollup whose seats the first accounts own."""
+    *others, gamma = genesis.rollups
+    seats = tuple(replace(each, account=account) for each, account in zip(gamma.executors, ACCOUNTS, strict=False))
+    gamma = replace(gamma, executors=seats, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
+    challenge_ms, challenge_heights = random.choice(((2_000, 1), (1, 4)))
+    parameters = replace(genesis.parameters, challenge_ms=challenge_ms, challenge_heights=challenge_heights)
+    parameters = replace(parameters, executor_bond=10**7, upload_deposit=10**6)
+    return replace(genesis, rollups=(*others, gamma), parameters=parameters)
 
 
 def _make_state(vm: str) -> list[tuple[str, StateValue]]:
@@ -165,7 +184,7 @@ def make_access_set(leg: Leg) -> AccessSet:
 def make_workload(genesis: Genesis, random: Random, undeclared: int) -> ExternalWorkload:
     """Return a workload in which most bundles can commit."""
     mix = Mix(bundles=50, invalid=6, aborting=5, hot=20)
-    return ExternalWorkload(genesis, ACCOUNTS, _sign, random, mix, undeclared=undeclared)
+    return ExternalWorkload(genesis, ACCOUNTS, _sign, random, mix, uses_secured=True, undeclared=undeclared)
 
 
 def _sign(address: Address, message: bytes) -> bytes:

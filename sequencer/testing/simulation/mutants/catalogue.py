@@ -470,6 +470,55 @@ _EVM = (
     ),
 )
 
+_WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
+_WATCHING = (
+    Mutant("window_ignored", "W11", NEVER, killed_by=("I28",), options=_WITH_OPTIMISTIC),
+    Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
+    Mutant(
+        "liable_bond_released",
+        "W5",
+        Edit("any($_)", "False"),
+        killed_by=("W6",),
+        options=SimulationOptions(optimistic="always", epochs="always", faults=()),
+        seed=19,
+    ),
+)
+
+# The log fuzzer finds these by comparing the system state with the reference interpreter's, which it reports as W6.
+_SECURITY = (
+    Mutant("secured_burn_accepted", "W3", NEVER),
+    Mutant("secured_output_accepted", "W3", NEVER),
+    Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
+    Mutant("bond_unchecked", "W5", NEVER, seed=1),
+    Mutant("secured_outbox_root_recorded", "W7", ALWAYS, killed_by=("W6",)),
+    Mutant("export_reserve_unchecked", "W7", NEVER, killed_by=("W6",), seed=7),
+    Mutant("false_yes_unpunished", "W7", DROP, killed_by=("W6",), seed=1),
+    Mutant(
+        "void_slashed_at_assertion",
+        "W7",
+        Edit(
+            "$_",
+            "$MATCH or isinstance(result, Void) and bonds.slash(context, [context.rollup.seat_accounts[seat]"
+            " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
+        ),
+        killed_by=("W5", "W6"),
+        seed=1,
+    ),
+    Mutant("assertion_start_unchecked", "W10", NEVER, killed_by=("A9", "W8"), seed=2),
+    Mutant("unbonded_account_asserts", "W10", Edit("$_ and $DUE", "$DUE"), killed_by=("W8",), seed=3),
+    Mutant("window_ignores_time", "W11", Edit("$_ or $HEIGHTS", "$HEIGHTS"), killed_by=("W6",), seed=1),
+    Mutant("window_ignores_heights", "W11", Edit("$TIME or $_", "$TIME"), killed_by=("W6",)),
+    Mutant("queued_challenge_ignored", "W11", Edit("$A or $_", "$A"), killed_by=("W6",), seed=1),
+    Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
+    Mutant(
+        "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W6",)
+    ),
+    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W6",), seed=1),
+    Mutant("fraud_unpunished", "W12", DROP, killed_by=("W6",), seed=3),
+    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W6",), seed=5),
+    Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -481,6 +530,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "encryption": _ENCRYPTION,
     "evm": _EVM,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
+    "security": (*_WATCHING, *(replace(mutant, external=True, options=_WITH_OPTIMISTIC) for mutant in _SECURITY)),
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
 

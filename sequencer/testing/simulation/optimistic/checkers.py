@@ -17,7 +17,7 @@ from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, StateValue
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.protocol.security.records import AssertionRecord, read_assertion, read_progress, read_segment
+from sequencer.protocol.security.records import Progress, read_progress, read_segment
 from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
@@ -50,9 +50,8 @@ class FinalityChecker(LogObserver):
         self._honest: Collection[Address] = [node.identity.signer.public_key for node in own if not node.forges]
         self._fee_total = sum_fees(reference.system_state)
         self._delivered: list[Digest] = []
-        self._records: dict[int, AssertionRecord] = {}
-        """The latest assertion that has been seen on each segment that is not final."""
-        self._time_ms = self._checked_height = 0
+        self._secured = reference.secured[OPTIMISTIC_ROLLUP]
+        self._time_ms = self._checked_height = self._final = 0
         self.counts: Counter[str] = Counter()
 
     @property
@@ -75,7 +74,7 @@ class FinalityChecker(LogObserver):
             return
         self._checked_height, engine = self._height, node.replica.engine
         system = dict(engine.get_state(SYSTEM_NAMESPACE).get_entries())
-        self._check_windows(engine)
+        self._check_windows(read_progress(system.get, OPTIMISTIC_ROLLUP))
         if self.is_watched:
             self._check_truth(engine, system)
         if sum_fees(system) != self._fee_total:
@@ -87,20 +86,16 @@ class FinalityChecker(LogObserver):
     def _report(self, rule: str, detail: str) -> None:
         self._history.report_shared(rule, self._height, detail)
 
-    def _has_passed(self, record: AssertionRecord) -> bool:
-        parameters = self._history.genesis.parameters
-        has_time_passed = self._time_ms >= record.time_ms + parameters.challenge_ms
-        return has_time_passed and self._height >= record.height + parameters.challenge_heights
+    def _has_window_passed(self, segment: int) -> bool:
+        parameters, start = self._history.genesis.parameters, self._secured.assertions[segment].block
+        has_time_passed = self._time_ms >= start.time_ms + parameters.challenge_ms
+        return has_time_passed and self._height >= start.height + parameters.challenge_heights
 
-    def _check_windows(self, engine: ExecutionEngine) -> None:
-        progress = read_progress(engine.get_system_value, OPTIMISTIC_ROLLUP)
-        for number in [each for each in self._records if each < progress.final]:
-            if not self._has_passed(self._records.pop(number)):
+    def _check_windows(self, progress: Progress) -> None:
+        for number in range(self._final, min(progress.final, len(self._secured.assertions))):
+            if not self._has_window_passed(number):
                 self._report("I28", f"segment {number} became final within its window")
-        for number in range(progress.final, progress.asserted):
-            record = read_assertion(engine.get_system_value, OPTIMISTIC_ROLLUP, number)
-            assert record is not None
-            self._records[number] = record
+        self._final = progress.final
 
     def _check_truth(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
         progress, executed = read_progress(system.get, OPTIMISTIC_ROLLUP), self._reference.executed[OPTIMISTIC_ROLLUP]
@@ -141,20 +136,20 @@ class FinalityChecker(LogObserver):
     def check_end(self) -> None:
         """Check that the old segments have true assertions, and that those whose windows have passed are final."""
         reference, window_ms = self._reference, self._history.genesis.parameters.challenge_ms
-        secured, assertions = reference.secured[OPTIMISTIC_ROLLUP], list_open_assertions(reference, OPTIMISTIC_ROLLUP)
+        secured, assertions = self._secured, list_open_assertions(reference, OPTIMISTIC_ROLLUP)
         covered = next(
             (each.segment for each in assertions if find_lie(reference, each) is not None), len(secured.assertions)
         )
         oldest_ms = min((each.opened.time_ms for each in secured.segments[covered:]), default=self._time_ms)
         if self.is_watched and oldest_ms + window_ms + ASSERTED_WITHIN_MS < self._time_ms:
             self._report("I29", f"segment {covered} has had no true assertion for {self._time_ms - oldest_ms} ms")
-        if assertions and self._checked_height == self._height and self._has_passed(self._records[secured.final]):
-            self._report("I29", f"segment {secured.final} is not final although its window has passed")
+        if assertions and self._checked_height == self._height and self._has_window_passed(self._final):
+            self._report("I29", f"segment {self._final} is not final although its window has passed")
 
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""
         reference = self._reference
-        secured, executed = reference.secured[OPTIMISTIC_ROLLUP], reference.executed[OPTIMISTIC_ROLLUP]
+        secured, executed = self._secured, reference.executed[OPTIMISTIC_ROLLUP]
         final = [result for each in secured.assertions[: secured.final] for result in each.assertion.results]
         exports = [each.export for each in final if isinstance(each, Applied) and each.export is not None]
         stakes = [reference.staking.stakes[account] for account in secured.rollup.seat_accounts]

@@ -1,0 +1,103 @@
+"""The items that concern the optimistic rollup of a case: escapes, assertions, challenges and deliveries of exports.
+
+Unlike in a simulation, nobody watches reliably. Some lies become final, so that the rules for that case run too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from random import Random
+
+from sequencer.protocol.items.attestation import Assertion, Attestation, ExecutorVote, make_executor_certificate
+from sequencer.protocol.items.bundle import BOND, UNBOND, Bundle, Leg, Operation
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
+from sequencer.protocol.items.leaves import MerklePath
+from sequencer.protocol.items.steps import Applied, StepResult, Void
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
+from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_upload_legs
+from sequencer.testing.simulation.log_fuzzer.workload import ACCOUNTS, ALPHA, GAMMA, ExternalWorkload
+from sequencer.testing.simulation.optimistic import challengers
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
+from sequencer.testing.simulation.workload import ASSETS, FOREVER
+
+ESCAPE_CHANNEL, SYSTEM_CHANNEL = 2, 3
+"""The workload uses only the channels below these."""
+
+
+class OptimisticItems:
+    """Draws the items of the next block from the reference interpreter's state."""
+
+    def __init__(
+        self,
+        reference: ReferenceInterpreter,
+        workload: ExternalWorkload,
+        random: Random,
+        sign: Callable[[Attestation, int], ExecutorVote],
+    ) -> None:
+        self._reference, self._workload, self._random, self._sign = reference, workload, random, sign
+
+    def draw(self) -> list[bytes]:
+        """Return the items, which may be ordered in any way."""
+        return [*self._escape(), *self._assert(), *self._challenge(), *self._deliver(), *self._change_bond()]
+
+    def _chance(self, percent: int) -> bool:
+        return self._random.randrange(100) < percent
+
+    def _sign_bundles(self, legs: Sequence[Leg], channel: int = SYSTEM_CHANNEL) -> Iterator[bytes]:
+        for number, leg in enumerate(legs, self._reference.sequences.get((legs[0].signer, channel), 0)):
+            bundle = Bundle(self._workload.genesis.chain_id, leg.signer, channel, number, 0, FOREVER, 0, (), (leg,))
+            yield self._workload.sign_bundle(bundle).item_bytes
+
+    def _upload(self, content: UploadContent, account: Address) -> Iterator[bytes]:
+        return self._sign_bundles(make_upload_legs(content, account))
+
+    def _escape(self) -> Iterator[bytes]:
+        if self._chance(50):
+            payer, amount = self._random.choice(ACCOUNTS[:-1]), self._random.choice((1, 50, 10**12))
+            send = Operation("send", (ALPHA, ASSETS[0], payer, amount))
+            yield from self._sign_bundles([Leg(GAMMA, payer, (), (send,), None)], ESCAPE_CHANNEL)
+
+    def _assert(self) -> Iterator[bytes]:
+        random, secured = self._random, self._reference.secured[GAMMA]
+        if len(secured.assertions) == secured.closed:
+            return
+        true = translate_back(self._reference.make_true_assertion(GAMMA, len(secured.assertions)), Assertion)
+        assertion = replace(true, start_root=random.randbytes(32) if self._chance(10) else secured.asserted_root)
+        if self._chance(25):
+            results = list(true.results)
+            results[random.randrange(len(results))] = self._draw_lie()
+            assertion = replace(assertion, results=tuple(results))
+        votes = [self._sign(assertion, seat) for seat in sorted(random.sample(range(3), 2))]
+        yield make_executor_certificate(votes).item_bytes
+        if self._chance(50):
+            yield from self._upload(AccountAssertion(assertion), random.choice(ACCOUNTS[:4]))
+
+    def _draw_lie(self) -> StepResult:
+        random, thief = self._random, ACCOUNTS[0]
+        amount = random.choice((1_000, 10**12))
+        export = CrossRollupMessage(GAMMA, ALPHA, ASSETS[0], thief, thief, amount, random.randbytes(32), 0, 0)
+        return random.choice((Applied(random.randbytes(32)), Applied(bytes(32), export), Void(random.randbytes(32))))
+
+    def _challenge(self) -> Iterator[bytes]:
+        """Yield challenges from several accounts, so that some have to queue."""
+        reference, assertions = self._reference, challengers.list_open_assertions(self._reference, GAMMA)
+        for account in ACCOUNTS[3:-1] if assertions and self._chance(30) else ():
+            assertion = self._random.choice(assertions)
+            if (index := challengers.find_lie(reference, assertion)) is not None and self._chance(30):
+                yield from self._upload(challengers.make_challenge(reference, assertion, index), account)
+            else:
+                yield from self._upload(challengers.draw_invalid_challenge(reference, assertion, self._random), account)
+
+    def _deliver(self) -> Iterator[bytes]:
+        """Yield deliveries of final exports, and a few of those that are only asserted."""
+        results = self._reference.secured[GAMMA].effects.values()
+        early = [export for each in results if (export := getattr(each, "export", None)) and self._chance(10)]
+        for export in (*early, *(each for each in self._reference.messages.exports.values() if self._chance(60))):
+            yield MessageDelivery(translate_back(export, CrossRollupMessage), 0, MerklePath(0, 0, ())).item_bytes
+
+    def _change_bond(self) -> Iterator[bytes]:
+        if self._chance(15):
+            account, bond = self._random.choice(ACCOUNTS[:4]), self._reference.parameters.executor_bond
+            operation = Operation(self._random.choice((BOND, BOND, UNBOND)), (bond,))
+            yield from self._sign_bundles([Leg(SYSTEM_NAMESPACE, account, (), (operation,), None)])

@@ -1,0 +1,39 @@
+"""An optimistic rollup releases only true exports, whatever a majority of its seats does (I28, I29)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import count
+
+import pytest
+
+from sequencer.testing.simulation.executors.cluster import draw_seat_behaviour
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+
+pytestmark = pytest.mark.slow
+
+OPTIONS = SimulationOptions(optimistic="always")
+
+
+def list_seeds(behaviour: str) -> Iterator[int]:
+    return (seed for seed in count() if draw_seat_behaviour(str(seed)) == behaviour)
+
+
+@pytest.mark.parametrize(
+    ("behaviour", "outcomes"),
+    [
+        ("forged_exports", ("frauds_proven", "seats_slashed", "account_assertions", "messages_delivered")),
+        ("false_yes", ("seats_slashed", "void_steps")),
+        ("silent_seats", ("account_assertions", "final_segments")),
+    ],
+)
+def test_I28_I29_dishonest_majority_breaks_no_invariant_under_faults(behaviour: str, outcomes: tuple[str, ...]) -> None:
+    """A change to the protocol changes what a seed does, so this tries seeds until each outcome has occurred."""
+    missing = set(outcomes)
+    for seed, _ in zip(list_seeds(behaviour), range(12), strict=False):
+        result = run_seed(seed, OPTIONS)
+        assert result.violations == ()
+        if not (missing := missing - result.optimistic.keys()):
+            break
+    assert missing == set()
