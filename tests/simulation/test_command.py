@@ -27,6 +27,7 @@ FIELDS = {
     "external",
     "encrypted",
     "evm",
+    "optimistic",
     "transactions_final",
     "bundles_committed",
     "bundles_aborted",
