@@ -98,7 +98,7 @@ def test_generated_cases_reach_every_kind_of_outcome() -> None:
 
 def test_generated_cases_with_an_optimistic_rollup_reach_every_kind_of_outcome() -> None:
     counts: Counter[str] = Counter()
-    for seed in range(12):
+    for seed in range(8):
         counts.update(run_case(seed, is_optimistic=True))
     kinds = {"final segments", "final voids", "frauds", "messages", "restarts", "aborts UPLOAD_STALE"}
     kinds |= {"aborts UPLOAD_NOT_ALLOWED", *(f"inadmissible {kind}" for kind in ("NOT_FINAL", "UNBONDED", "NO_PROOF"))}

@@ -2,8 +2,8 @@
 
 The two implementations share no types, so objects cross as their encodings. The specification takes over the results of
 the node's stateless checks, because simulations use a cheaper signature scheme. Conformance vectors test those checks.
-It also takes over the replay of a challenged EVM step, for which it has no engine. It still runs such steps itself
-on the true state.
+It also has to be given the replay of a challenged EVM step, for which it has no engine. It still runs such steps
+itself on the true state.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeAlias
 
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import amend_genesis, decode_directory
@@ -25,14 +25,9 @@ from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
 from sequencer.protocol.items.item import CertifiedSegment, CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Rejection, Status
-from sequencer.protocol.items.steps import Step
+from sequencer.protocol.items.steps import Step, StepResult
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.share_allocation import ValidatorShares
-from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.definition import VMDefinition
-from sequencer.vm.evm.execution import run_to_end
-from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
-from sequencer.vm.steps import StepVM, replay_step
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
@@ -56,8 +51,9 @@ from sequencer_spec.types import (
 
 PLUGIN_VM = "exchange"
 """A plug-in with the operations of `amm`, which is therefore its model in the specification."""
-VMS = {**BUILTIN_VMS, PLUGIN_VM: VMDefinition(operations=BUILTIN_VMS["amm"].operations)}
-"""The VMs that simulated nodes have."""
+
+Replay: TypeAlias = Callable[[Genesis, RollupId, Digest, Sequence[bytes], Step], StepResult | None]
+"""Returns the result of a rollup's step under a root, or None if the witness is invalid (W9)."""
 
 
 @lru_cache(maxsize=1_024)
@@ -105,8 +101,14 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
 class ReferenceInterpreter(SecuredInterpreter):
     """The specification's interpreter, which executes every rollup, including the external ones."""
 
-    def __init__(self, network: Genesis, check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None) -> None:
+    def __init__(
+        self,
+        network: Genesis,
+        check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None,
+        replay_evm_step: Replay | None = None,
+    ) -> None:
         """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""
+        self._replay_evm_step = replay_evm_step
         super().__init__(translate(network, genesis.Genesis))
         self._check_plaintext = check_plaintext
         self.network = network
@@ -121,19 +123,12 @@ class ReferenceInterpreter(SecuredInterpreter):
         table = super().make_rollup_table()
         return replace(table, vms={rollup: vm.replace(PLUGIN_VM, "amm") for rollup, vm in table.vms.items()})
 
-    def make_step_vm(self, rollup: RollupId) -> StepVM:
-        """Return the node's VM of a secured rollup, with an empty state."""
-        listed = self.network.get_rollup(rollup)
-        vm = make_vm_factory(VMS[listed.vm], listed, self.network)(StateTree())
-        assert isinstance(vm, StepVM)
-        return vm
-
     def replay_step(
         self, rollup: RollupId, root: Digest, witness: Sequence[bytes], step: steps.Step
     ) -> steps.StepResult | None:
-        if rollup not in self.external_evms:
+        if rollup not in self.external_evms or self._replay_evm_step is None:
             return super().replay_step(rollup, root, witness, step)
-        result = run_to_end(replay_step(self.make_step_vm(rollup), root, witness, translate_back(step, Step)))
+        result = self._replay_evm_step(self.network, rollup, root, witness, translate_back(step, Step))
         return None if result is None else translate(result, steps.StepResult)
 
     def apply(

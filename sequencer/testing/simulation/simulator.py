@@ -21,6 +21,7 @@ from sequencer.protocol.host.events import ExecutorVotesReceived, ItemsGossiped
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, check_item, check_plaintext
 from sequencer.protocol.private_keys import PrivateKeys
+from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
@@ -66,7 +67,8 @@ from sequencer.testing.simulation.faults.plan import plan_faults
 from sequencer.testing.simulation.faults.roles import draw_roles
 from sequencer.testing.simulation.l1 import L1_CONFIG, SimulatedL1, make_l1_key
 from sequencer.testing.simulation.operators import Operators, make_hosts
-from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup
+from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER, add_optimistic_rollup
+from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS, draw_seat_behaviour
 from sequencer.testing.simulation.optimistic.checkers import FinalityChecker
 from sequencer.testing.simulation.optimistic.clients import OptimisticClients
 from sequencer.testing.simulation.options import (
@@ -79,7 +81,7 @@ from sequencer.testing.simulation.options import (
     draw_gas_budget,
     draw_parameters,
 )
-from sequencer.testing.simulation.reference import VMS, ReferenceInterpreter
+from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.network import DelayProfile, Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
@@ -87,6 +89,7 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
+from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.testing.simulation.workload import Workload
 
 PROGRESS_US = 10 * SECOND
@@ -198,7 +201,10 @@ class Simulation:
         self._attach_checkers(scheme, allocation)
         profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
         newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
-        followers += len(newcomers) + self._has_optimistic
+        watchers = [ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))] * self._has_optimistic
+        followers += len(newcomers) + len(watchers)
+        self.seat_behaviour = draw_seat_behaviour(str(seed))
+        """That of the first two seats of the optimistic rollup, if there is one."""
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         environment = Environment(
             self.scheduler,
@@ -217,7 +223,15 @@ class Simulation:
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """Those of them that are not Byzantine."""
         self.executors = ExecutorCluster(
-            environment, scheme, self.history, self.reference, self.clients, self.recorder, newcomers
+            environment,
+            scheme,
+            self.history,
+            self.reference,
+            self.clients,
+            self.recorder,
+            newcomers,
+            watchers,
+            SEAT_BEHAVIOURS[self.seat_behaviour],
         )
         rng = random.Random(f"{seed}/team")
         self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
@@ -243,7 +257,8 @@ class Simulation:
         self.finality = FinalityChecker(self.history, self._check_item, self.reference, self.executors.nodes)
         self.observers.add(self.finality)
         self._end_checks.append(self.finality.check_end)
-        rng, behaviour = random.Random(f"{self.seed}/optimistic clients"), self.executors.seat_behaviour
+        self.finality.counts[f"behaviour_{self.seat_behaviour}"] = 1
+        rng, behaviour = random.Random(f"{self.seed}/optimistic clients"), self.seat_behaviour
         self.optimistic_clients = OptimisticClients(
             self.scheduler, rng, scheme, self.reference, behaviour, self.finality.counts
         )
@@ -277,7 +292,7 @@ class Simulation:
         self.recorder = Recorder(self.trace)
         self.progress = ProgressChecker(history)
         self.inclusion = InclusionChecker(history, STOP_US)
-        reference = self.reference = ReferenceInterpreter(self.genesis, self._check_plaintext)
+        reference = self.reference = ReferenceInterpreter(self.genesis, self._check_plaintext, replay)
         rng = random.Random(f"{self.seed}/workload")
         workload = allocation.make_workload(self.genesis, rng)
         if self._has_external:

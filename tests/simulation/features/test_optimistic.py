@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from sequencer.testing.simulation.executors.cluster import draw_seat_behaviour
+from sequencer.testing.simulation.optimistic.behaviours import draw_seat_behaviour
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 

@@ -15,13 +15,12 @@ from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.clients import Clients
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
-from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, WATCHER
-from sequencer.testing.simulation.optimistic.behaviours import SEAT_BEHAVIOURS
-from sequencer.testing.simulation.reference import VMS, ReferenceInterpreter
+from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Environment
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.trace import Recorder
+from sequencer.testing.simulation.vms import VMS
 
 WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)
 """The errors of executors' wall clocks. They are never corrected, because nothing may depend on them (A13)."""
@@ -32,16 +31,8 @@ def draw_executor_behaviour(seed: str) -> str:
     return random.Random(f"{seed}/executor behaviour").choice(list(EXECUTOR_BEHAVIOURS))
 
 
-def draw_seat_behaviour(seed: str) -> str:
-    """Return the seed's key in `SEAT_BEHAVIOURS`."""
-    return random.Random(f"{seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))
-
-
 class ExecutorCluster:
-    """One node for each executor in the genesis and each one that joins later, numbered after the validators.
-
-    The watcher of an optimistic rollup is the last of them.
-    """
+    """One node for each executor in the genesis and each one that joins later, numbered after the validators."""
 
     def __init__(
         self,
@@ -52,14 +43,16 @@ class ExecutorCluster:
         clients: Clients,
         recorder: Recorder,
         newcomers: Sequence[ExecutorIdentity] = (),
+        watchers: Sequence[ExecutorIdentity] = (),
+        secured_kind: type[Executor] = Executor,
     ) -> None:
+        """`watchers` have no seats and come last. The first two seats of a secured rollup are of `secured_kind`."""
         self._behaviour = draw_executor_behaviour(environment.seed)
-        self.seat_behaviour = draw_seat_behaviour(environment.seed)
-        """That of the optimistic rollup's first two seats."""
+        self._secured_kind = secured_kind
         self.nodes: list[Executor] = []
         observers = Observers()
-        self._add_nodes(replace(environment, observer=observers), scheme, history, newcomers)
-        seated = self.nodes[:-1] if history.genesis.item_rules.securities else self.nodes
+        self._add_nodes(replace(environment, observer=observers), scheme, history, (*newcomers, *watchers))
+        seated = [node for node in self.nodes if node.identity not in watchers]
         for node in self.nodes:
             node.others = [each for each in seated if each is not node and each.identity.rollup == node.identity.rollup]
         self.checker = ExecutorChecker(history, reference, clients, self.nodes)
@@ -81,15 +74,14 @@ class ExecutorCluster:
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
             if rollup.is_secured:
-                faulty = (SEAT_BEHAVIOURS[self.seat_behaviour],) * 2
+                faulty = (self._secured_kind,) * 2
             for position, member in enumerate(rollup.executors):
                 kind = faulty[position] if position < len(faulty) else Executor
                 identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), kind is Executor)
                 config = replace(follower, executor=identity)
                 index = environment.network.validators + len(self.nodes)
                 self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
-        watcher = ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))
-        for identity in (*newcomers, watcher) if genesis.item_rules.securities else newcomers:
+        for identity in newcomers:
             index = environment.network.validators + len(self.nodes)
             self.nodes.append(Executor(environment, replace(follower, executor=identity), index, 0))
 
@@ -101,10 +93,7 @@ class ExecutorCluster:
 
     @property
     def fired(self) -> Counter[str]:
-        """How often that behaviour and that of the optimistic rollup's seats departed from the protocol."""
-        counts = Counter[str]()
-        for node in self.nodes:
-            counts[self.seat_behaviour if node.identity.rollup == OPTIMISTIC_ROLLUP else self._behaviour] += (
-                node.deviations
-            )
-        return counts
+        """How often that behaviour departed from the protocol."""
+        return Counter(
+            {self._behaviour: sum(node.deviations for node in self.nodes if node.identity.rollup == EXTERNAL_ROLLUP)}
+        )

@@ -16,8 +16,8 @@ from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.steps import Applied, StepResult, Void
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.security.uploads import AccountAssertion, UploadContent, make_upload_legs
+from sequencer.testing.simulation.log_fuzzer import challenges
 from sequencer.testing.simulation.log_fuzzer.workload import ACCOUNTS, ALPHA, GAMMA, ExternalWorkload
-from sequencer.testing.simulation.optimistic import challengers
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
 
@@ -81,13 +81,13 @@ class OptimisticItems:
 
     def _challenge(self) -> Iterator[bytes]:
         """Yield challenges from several accounts, so that some have to queue."""
-        reference, assertions = self._reference, challengers.list_open_assertions(self._reference, GAMMA)
+        reference, assertions = self._reference, challenges.list_open_assertions(self._reference, GAMMA)
         for account in ACCOUNTS[3:-1] if assertions and self._chance(30) else ():
             assertion = self._random.choice(assertions)
-            if (index := challengers.find_lie(reference, assertion)) is not None and self._chance(30):
-                yield from self._upload(challengers.make_challenge(reference, assertion, index), account)
+            if (index := challenges.find_lie(reference, assertion)) is not None and self._chance(30):
+                yield from self._upload(challenges.make_challenge(reference, assertion, index), account)
             else:
-                yield from self._upload(challengers.draw_invalid_challenge(reference, assertion, self._random), account)
+                yield from self._upload(challenges.draw_invalid_challenge(reference, assertion, self._random), account)
 
     def _deliver(self) -> Iterator[bytes]:
         """Yield deliveries of final exports, and a few of those that are only asserted."""

@@ -22,8 +22,9 @@ from sequencer.protocol.primitives import Address, RollupId, StateValue
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.testing.simulation.allocation import FEE_BALANCE, make_state
 from sequencer.testing.simulation.evm.allocation import BALANCE
-from sequencer.testing.simulation.reference import PLUGIN_VM, VMS
+from sequencer.testing.simulation.reference import PLUGIN_VM
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.vms import VMS
 from sequencer_spec.evm_programs import MARKER_CONTRACT, PROGRAMS, WITHDRAWAL_PROGRAM
 
 OPTIMISTIC_ROLLUP: RollupId = 11

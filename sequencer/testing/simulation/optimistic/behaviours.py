@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import random
 from dataclasses import replace
 
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.rollup_state import StateOffer
 from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
 from sequencer.protocol.items.attestation import Assertion, Attestation, ExecutorVote, Verdict, VerdictAttestation
@@ -19,6 +21,11 @@ from sequencer.testing.simulation.workload import ASSETS
 
 REACTION_US = 12 * SECOND
 """After the faults have ended, a watcher needs at most this long to catch up and to get its challenge ordered."""
+
+
+def get_first_lie_us(genesis: Genesis) -> int:
+    """Return the time from which the window of a false assertion outlasts the faults."""
+    return HEAL_US + REACTION_US - genesis.parameters.challenge_ms * MILLISECOND
 
 
 class _DishonestSeat(LyingExecutor):
@@ -48,11 +55,10 @@ class NoForger(YesForger):
 
 
 class ExportForger(_DishonestSeat):
-    """Asserts an export that no step has made, once the window would outlast the faults."""
+    """Asserts an export that no step has made."""
 
     def forge(self, attestation: Attestation) -> Attestation:
-        window_us = self.config.genesis.parameters.challenge_ms * MILLISECOND
-        if not isinstance(attestation, Assertion) or self._scheduler.now_us + window_us < HEAL_US + REACTION_US:
+        if not isinstance(attestation, Assertion) or self._scheduler.now_us < get_first_lie_us(self.config.genesis):
             return attestation
         results = list(attestation.results)
         index = attestation.segment % len(results)
@@ -113,3 +119,8 @@ SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
     "unbonding_thieves": ExportForger,
 }
 """Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them."""
+
+
+def draw_seat_behaviour(seed: str) -> str:
+    """Return the seed's key in `SEAT_BEHAVIOURS`."""
+    return random.Random(f"{seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))

@@ -22,8 +22,8 @@ from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.log import LogObserver
 from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.log_fuzzer.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
-from sequencer.testing.simulation.optimistic.challengers import find_lie, list_open_assertions
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer_spec.state_tree import compute_state_root

@@ -26,8 +26,9 @@ from sequencer.protocol.security.uploads import make_upload_legs
 from sequencer.testing.simulation.clients import RETRY_US, START_US, STOP_US
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
-from sequencer.testing.simulation.optimistic import challengers
+from sequencer.testing.simulation.log_fuzzer import challenges
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE, SEATS, USER_KEYS, WATCHER
+from sequencer.testing.simulation.optimistic.behaviours import get_first_lie_us
 from sequencer.testing.simulation.reference import PLUGIN_VM, ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -85,7 +86,7 @@ class OptimisticClients:
         if sent:
             rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.item_bytes for each in sent))
         # A seat has to act before the watchers do.
-        wait_us = SECOND if payer in self._rollup.seat_accounts and not sent else rng.randint(SECOND, RETRY_US)
+        wait_us = SECOND // 2 if payer in self._rollup.seat_accounts else rng.randint(SECOND, RETRY_US)
         self._scheduler.call_after(wait_us, self._take_turn, signer, draw, sent)
 
     def _draw_bundles(self, payer: Address) -> list[_Draft]:
@@ -157,11 +158,11 @@ class OptimisticClients:
         return self._make_stake_operation(payer, BOND)
 
     def _draw_spam(self, payer: Address) -> list[_Draft]:
-        assertions = challengers.list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
+        assertions = challenges.list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
         if not assertions or self._rng.random() > 0.15:
             return []
         self._counts["sent_invalid_challenges"] += 1
-        challenge = challengers.draw_invalid_challenge(self._reference, self._rng.choice(assertions), self._rng)
+        challenge = challenges.draw_invalid_challenge(self._reference, self._rng.choice(assertions), self._rng)
         return [((leg,), False) for leg in make_upload_legs(challenge, payer)]
 
     def _draw_for_seat(self, payer: Address) -> list[_Draft]:
@@ -171,11 +172,20 @@ class OptimisticClients:
             return self._make_stake_operation(payer, UNBOND)
         if self._behaviour not in ("self_challenge", "unbonding_thieves"):
             return []
-        assertions = challengers.list_open_assertions(reference, OPTIMISTIC_ROLLUP)
-        lies = [(each, index) for each in assertions if (index := challengers.find_lie(reference, each)) is not None]
+        assertions = challenges.list_open_assertions(reference, OPTIMISTIC_ROLLUP)
+        lies = [(each, index) for each in assertions if (index := challenges.find_lie(reference, each)) is not None]
         if self._behaviour == "unbonding_thieves":
             return self._make_stake_operation(payer, UNBOND) if lies else []
-        if len(lies) < 2:
-            return []
+        if len(lies) < 2:  # Further steps let the next segment close as soon as the first lie is admitted.
+            is_due = self._scheduler.now_us + 3 * SECOND >= get_first_lie_us(self._genesis)
+            return [self._make_escape(payer)] if is_due and not reference.staking.stakes[payer].is_slashed else []
         self._counts["sent_self_challenges"] += 1
-        return [((leg,), False) for leg in make_upload_legs(challengers.make_challenge(reference, *lies[-1]), payer)]
+        return [((leg,), False) for leg in make_upload_legs(challenges.make_challenge(reference, *lies[-1]), payer)]
+
+    def _make_escape(self, payer: Address) -> _Draft:
+        if not self._rollup.chain_id:
+            return (Leg(OPTIMISTIC_ROLLUP, payer, (), (), None),), False
+        transaction = Transaction(
+            chain_id=self._rollup.chain_id, nonce=FOREVER, max_fee_per_gas=GENEROUS_FEE, gas=90_000, to=PAYEE
+        )
+        return (make_plain_leg(OPTIMISTIC_ROLLUP, [sign_transaction(transaction, USER_KEYS[0])], payer),), False

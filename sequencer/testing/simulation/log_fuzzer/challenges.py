@@ -13,6 +13,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.security.uploads import Challenge
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
+from sequencer.testing.simulation.vms import make_step_vm
 from sequencer.vm.steps import make_witness
 
 
@@ -34,7 +35,9 @@ def make_challenge(
     """Return the challenge of one result, with a witness from the true state. `step` replaces the true step."""
     executed = reference.list_executed(assertion.rollup, assertion.segment)
     step = step or translate_back(executed[index].step, Step)
-    witness = make_witness(reference.make_step_vm(assertion.rollup), build_tree(executed[index].before.items()), step)
+    witness = make_witness(
+        make_step_vm(reference.network, assertion.rollup), build_tree(executed[index].before.items()), step
+    )
     return Challenge(assertion, tuple(each.step.digest for each in executed), index, step, witness)
 
 
