@@ -29,7 +29,7 @@ from sequencer.testing.simulation.mutants.catalogue import GROUPS, MUTANTS
 from sequencer.testing.simulation.mutants.edits import format_diff
 from sequencer.testing.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutant, MutantResult, run_mutant
 
-TARGET_RULES = tuple("GPVCFTOERAW")
+TARGET_RULES = tuple("GPVCFTOERAWZ")
 """The first letters of the rules of voting, ordering and execution."""
 TARGET_SHARE = 0.9
 

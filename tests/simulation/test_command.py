@@ -28,6 +28,7 @@ FIELDS = {
     "encrypted",
     "evm",
     "optimistic",
+    "validity",
     "transactions_final",
     "bundles_committed",
     "bundles_aborted",

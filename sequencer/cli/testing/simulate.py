@@ -59,6 +59,10 @@ def simulate(
         Literal["never", "mixed", "always"] | None,
         Option(help="Which seeds have an optimistic rollup with dishonest executors (default mixed: one in four)."),
     ] = None,
+    validity: Annotated[
+        Literal["never", "mixed", "always"] | None,
+        Option(help="Which seeds have validity rollups with simulated proofs (default mixed: one in eight)."),
+    ] = None,
     workers: Annotated[int | None, Option(metavar="N", min=1, help="Worker processes (default one per core).")] = None,
     replay: Annotated[Path | None, Option(metavar="FILE", help="Rerun the seed in a replay file.")] = None,
     mutant: Annotated[str | None, Option(metavar="NAME", help="Inject a known bug to test the checkers.")] = None,
@@ -79,7 +83,7 @@ def simulate(
     minimized, and replay files are written to .sequencer/replays.
     """
     network = NetworkFlags(
-        validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm, optimistic
+        validators, powers, faults, byzantine, behaviours, external, epochs, encrypted, evm, optimistic, validity
     )
     campaign_flags = {"seeds": seeds, "workers": workers, **asdict(network)}
     if latency:
@@ -117,6 +121,7 @@ class NetworkFlags:
     encrypted: Literal["never", "mixed", "always"] | None
     evm: Literal["never", "mixed", "always"] | None
     optimistic: Literal["never", "mixed", "always"] | None
+    validity: Literal["never", "mixed", "always"] | None
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
@@ -153,6 +158,7 @@ class NetworkFlags:
             encrypted=self.encrypted or base.encrypted,
             evm=evm,
             optimistic=self.optimistic or ("mixed" if defaults is None else defaults.optimistic),
+            validity=self.validity or ("mixed" if defaults is None and native.LOAD_ERROR is None else base.validity),
         )
         options.verify()
         if self.behaviours is not None and not options.byzantine:

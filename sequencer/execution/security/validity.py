@@ -65,6 +65,7 @@ def _make_payment(number: int, step: Step, rollup: RollupId, make_vm: VMFactory)
     vm = make_vm(build_tree([] if payer is None else [(payer, AMOUNT_LIMIT - 1)]))
     assert isinstance(vm, StepVM)
     result = vm.apply(step).result
+    # mutant: impossible_payment_runs
     if isinstance(result, Void):
         return Payment(number, UNFUNDED, NOBODY, 1), result
     if isinstance(amount, OutputReference):
@@ -97,11 +98,13 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         before = read_validity(contexts[each.rollup].system.get, each.rollup)
         if (after := _advance(contexts[each.rollup], before, each)) is None:
             return False
+        # mutant: fold_from_genesis_refused
         first = before.genesis_digest if each.first_segment == 0 else before.proven.compute_digest(before.domain)
         records.append(after)
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))
         yield
     try:
+        # mutant: proof_unverified
         verify_transitions(proof.proof, transitions)
     except VerificationError:
         return False
@@ -127,6 +130,7 @@ def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRe
     context.set_progress(replace(context.progress, asserted=proven.end_segment, asserted_root=proven.root))
     for number in range(context.progress.final, proven.end_segment):
         for step in context.get_segment(number).steps:
+            # mutant: void_payment_exported
             if step in void_steps:
                 _set_effect(context, step, Void(read_payment(system.get, rollup, step).item_id))
             system.set(make_payment_key(rollup, step), None)

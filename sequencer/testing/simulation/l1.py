@@ -45,6 +45,7 @@ from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.validity.allocation import RHO
 from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 L1_CONFIG = L1Config(1, b"\xc0" * 20)
@@ -138,7 +139,9 @@ class SimulatedL1(Observer):
         entries: list[Entry] = [
             Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
         ]
-        if not earlier and self._history.genesis.item_rules.securities:
+        if not earlier and RHO in self._history.genesis.item_rules.securities:
+            entries.append(Deposit(_SENDER, RHO, self._recipients[-1], BALANCE // WEI_PER_GWEI))
+        if not earlier and OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.securities:
             is_evm = OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.chain_ids
             users = [get_address(key).rjust(32, b"\0") for key in USER_KEYS] if is_evm else [self._recipients[-1]]
             entries += [Deposit(_SENDER, OPTIMISTIC_ROLLUP, user, BALANCE // WEI_PER_GWEI) for user in users]

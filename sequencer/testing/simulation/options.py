@@ -18,6 +18,7 @@ from sequencer.testing.simulation.evm.allocation import EXTERNAL_EVM_ROLLUPS
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.optimistic.allocation import SEATS
+from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
 
 SIMULATED_SECONDS = 60
 """The virtual duration of a run. Faults occur only in the first half."""
@@ -102,6 +103,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Which seeds have EVM rollups. "mixed" selects the seeds that leave 1 or 4 modulo 7 and have no L1."""
     optimistic: Literal["never", "mixed", "always"] = "never"
     """Which seeds have an optimistic rollup. "mixed" selects the seeds that leave 4 or 7 modulo 8."""
+    validity: Literal["never", "mixed", "always"] = "never"
+    """Which seeds have two validity rollups. "mixed" selects the seeds that leave 6 modulo 8."""
 
     plan: tuple[Fault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
@@ -109,12 +112,16 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def has_external(self, seed: int) -> bool:
         """Return whether the seed runs external rollups, which a fixed plan with executor faults implies."""
         is_planned = any(CATALOGUE[fault.kind].targets_executors for fault in self.plan or ())
-        is_planned &= not self.has_optimistic(seed)  # That rollup has executors of its own.
+        is_planned &= not (self.has_optimistic(seed) or self.has_validity(seed))  # They have executors of their own.
         return is_planned or self.external == "always" or (self.external == "mixed" and seed % 2 == 1)
 
     def has_optimistic(self, seed: int) -> bool:
         """Return whether the seed has an optimistic rollup. Its VM can be `evm` unless that option is "never"."""
         return self.optimistic == "always" or (self.optimistic == "mixed" and seed % 8 in (4, 7))
+
+    def has_validity(self, seed: int) -> bool:
+        """Return whether the seed has validity rollups."""
+        return self.validity == "always" or (self.validity == "mixed" and seed % 8 == 6)
 
     def has_epochs(self, seed: int) -> bool:
         """Return whether the seed ends epochs, which a planned fault or chosen behaviour at their end implies."""
@@ -183,6 +190,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
                 raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
         if self.evm != "never" and native.LOAD_ERROR is not None:
             raise LocalError(f"evm: must be never, since {native.LOAD_ERROR}", check="vm.missing")
+        if self.validity != "never" and native.LOAD_ERROR is not None:
+            raise LocalError(f"validity: must be never, since {native.LOAD_ERROR}", check="vm.missing")
         if not 0 <= self.byzantine <= self.validators:
             raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:
@@ -196,6 +205,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
                     + NEWCOMER_COUNT
                     + len(EXTERNAL_EVM_ROLLUPS)
                     + (len(SEATS) + 1) * (self.optimistic != "never")
+                    + sum(SEAT_COUNTS.values()) * (self.validity != "never")
                 )
                 * CATALOGUE[fault.kind].targets_executors
             )

@@ -49,7 +49,7 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     kinds = f" --external {options.external} --epochs {options.epochs} --encrypted {options.encrypted}"
-    kinds += f" --evm {options.evm} --optimistic {options.optimistic}"
+    kinds += f" --evm {options.evm} --optimistic {options.optimistic} --validity {options.validity}"
     mutant_flag = f" --mutant {mutant}" if mutant else ""
     return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{kinds}{mutant_flag}"
 

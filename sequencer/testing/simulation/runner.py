@@ -68,6 +68,8 @@ class CampaignResult:
     """What the seeds with EVM rollups exercised."""
     optimistic: Counter[str] = field(default_factory=Counter)
     """What the seeds with an optimistic rollup exercised."""
+    validity: Counter[str] = field(default_factory=Counter)
+    """What the seeds with validity rollups exercised."""
     seeds_enabled: Counter[str] = field(default_factory=Counter)
     """For each fault and behaviour, the number of seeds that enabled it."""
     seeds_fired: Counter[str] = field(default_factory=Counter)
@@ -96,6 +98,7 @@ class CampaignResult:
         self.encrypted.update(result.encrypted)
         self.evm.update(result.evm)
         self.optimistic.update(result.optimistic)
+        self.validity.update(result.validity)
         self.seeds_enabled.update(result.enabled)
         self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
         self._hashes.append(result.trace_hash)
@@ -138,6 +141,7 @@ class CampaignResult:
             "encrypted": dict(sorted(self.encrypted.items())),
             "evm": dict(sorted(self.evm.items())),
             "optimistic": dict(sorted(self.optimistic.items())),
+            "validity": dict(sorted(self.validity.items())),
             "fired": dict(sorted(self.fired.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),

@@ -10,6 +10,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 
 from p2p.addresses import encode_peer_id
@@ -23,6 +24,7 @@ from sequencer.protocol.items.item import CheckedItem, check_item, check_plainte
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.simulated_proofs import accept_simulated_proofs
 from sequencer.testing.simulation.allocation import ACCOUNTS, FEE_BALANCE, GenesisAllocation
 from sequencer.testing.simulation.byzantine.adversary import ByzantineObserver, RecordingSigner, SimulatedAdversary
 from sequencer.testing.simulation.byzantine.node import ByzantineNode
@@ -89,6 +91,9 @@ from sequencer.testing.simulation.runtime.peers import find_route
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.trace import Recorder, Trace
+from sequencer.testing.simulation.validity.allocation import RHO, add_validity_rollups, draw_validity_behaviour
+from sequencer.testing.simulation.validity.checkers import ValidityChecker
+from sequencer.testing.simulation.validity.clients import ValidityClients
 from sequencer.testing.simulation.vms import VMS, replay
 from sequencer.testing.simulation.workload import Workload
 
@@ -146,6 +151,8 @@ class SeedResult:
     """How often each feature of EVM rollups was exercised; empty if the seed has none."""
     optimistic: dict[str, int]
     """How often each feature of optimistic rollups was exercised; empty if the seed has none."""
+    validity: dict[str, int]
+    """How often each feature of validity rollups was exercised; empty if the seed has none."""
 
 
 class Simulation:
@@ -160,6 +167,8 @@ class Simulation:
     wrappers: WrapperClients | None = None
     optimistic_clients: OptimisticClients | None = None
     finality: FinalityChecker | None = None
+    validity_clients: ValidityClients | None = None
+    validity: ValidityChecker | None = None
 
     def __init__(self, seed: int, options: SimulationOptions) -> None:
         options.verify()
@@ -231,12 +240,17 @@ class Simulation:
             self.recorder,
             newcomers,
             watchers,
-            SEAT_BEHAVIOURS[self.seat_behaviour],
+            {
+                OPTIMISTIC_ROLLUP: SEAT_BEHAVIOURS[self.seat_behaviour],
+                RHO: SEAT_BEHAVIOURS[draw_validity_behaviour(str(seed))],
+            },
         )
         rng = random.Random(f"{seed}/team")
         self.team = RollupTeam(self.scheduler, rng, self.clients.workload, self.reference, newcomers)
         if self._has_optimistic:
             self._attach_optimistic(scheme)
+        if options.has_validity(seed):
+            self._attach_validity(scheme)
         if self.executors.nodes:
             self.observers.add(self.executors.checker)
             self.observers.add(self.executors.recovery)
@@ -261,6 +275,15 @@ class Simulation:
         rng, behaviour = random.Random(f"{self.seed}/optimistic clients"), self.seat_behaviour
         self.optimistic_clients = OptimisticClients(
             self.scheduler, rng, scheme, self.reference, behaviour, self.finality.counts
+        )
+
+    def _attach_validity(self, scheme: SimulatedScheme) -> None:
+        checker = self.validity = ValidityChecker(self.history, self._check_item, self.reference, self.executors.nodes)
+        self.observers.add(checker)
+        self._end_checks.append(checker.check_end)
+        rng = random.Random(f"{self.seed}/validity clients")
+        self.validity_clients = ValidityClients(
+            self.scheduler, rng, scheme, self.reference, checker.executors, checker.counts
         )
 
     def _check_item(self, item: bytes, rules: ItemRules | None = None) -> CheckedItem:
@@ -395,6 +418,8 @@ class Simulation:
             self.wrappers.start(self.nodes)
         if self.optimistic_clients is not None:
             self.optimistic_clients.start(self.nodes)
+        if self.validity_clients is not None:
+            self.validity_clients.start(self.nodes)
         if self._has_epochs:
             self.operators.start(self.roles)
             self.team.start(self.nodes)
@@ -438,7 +463,8 @@ class Simulation:
     def _run_until(self, time_us: int) -> None:
         max_count = compute_event_limit(self._size)
         if not self.history.has_failed:
-            self.scheduler.run_until(time_us, max_count)
+            with nullcontext() if self.validity is None else accept_simulated_proofs():
+                self.scheduler.run_until(time_us, max_count)
         if self.scheduler.event_count > max_count and not self.history.has_failed:
             self.history.report("STOPPED", 0, -1, f"more than {max_count} events")
 
@@ -491,6 +517,7 @@ class Simulation:
             encrypted={} if self.decryption is None else self.decryption.count_outcomes(),
             evm={} if self.evm_checker is None else dict(self.evm_checker.counts),
             optimistic={} if self.finality is None else self.finality.count(),
+            validity={} if self.validity is None else self.validity.count(),
         )
 
 
@@ -517,7 +544,9 @@ def make_genesis(
         balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
-        rng, options.count_tolerated_faulty(), options.has_external(seed) or options.has_optimistic(seed)
+        rng,
+        options.count_tolerated_faulty(),
+        options.has_external(seed) or options.has_optimistic(seed) or options.has_validity(seed),
     )
     if options.has_epochs(seed) and parameters.epoch_ms > SIMULATED_SECONDS * 1_000:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
@@ -540,7 +569,7 @@ def make_genesis(
         l1=L1_CONFIG if options.has_l1(seed) else None,
         allowed_validators=None,
     )
-    if not options.has_optimistic(seed):
-        return genesis
-    rng = random.Random(f"{seed}/optimistic")
-    return add_optimistic_rollup(genesis, rng, scheme, allocation.accounts, allows_evm=options.evm != "never")
+    if options.has_optimistic(seed):
+        rng = random.Random(f"{seed}/optimistic")
+        genesis = add_optimistic_rollup(genesis, rng, scheme, allocation.accounts, allows_evm=options.evm != "never")
+    return add_validity_rollups(genesis, scheme, allocation.accounts) if options.has_validity(seed) else genesis

@@ -179,8 +179,9 @@ class RecoveryChecker(Observer):
         return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold]
 
     def _find_probed(self) -> list[RollupId]:
-        """Leave out the Ethereum rollups, which cannot run a probe's operations."""
-        return [rollup for rollup in self._find_live() if rollup not in self._history.genesis.item_rules.chain_ids]
+        """Leave out the Ethereum and validity rollups, which cannot run a probe's operations."""
+        unable = {*self._history.genesis.item_rules.chain_ids, *self._reference.proven}
+        return [rollup for rollup in self._find_live() if rollup not in unable]
 
     def _can_sync(self, node: Executor) -> bool:
         """Return whether the executor can get its next block, or else its rollup's state (A49)."""

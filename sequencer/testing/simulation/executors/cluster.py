@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from sequencer.protocol.primitives import RollupId
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
@@ -44,11 +45,11 @@ class ExecutorCluster:
         recorder: Recorder,
         newcomers: Sequence[ExecutorIdentity] = (),
         watchers: Sequence[ExecutorIdentity] = (),
-        secured_kind: type[Executor] = Executor,
+        seat_kinds: Mapping[RollupId, type[Executor]] | None = None,
     ) -> None:
-        """`watchers` have no seats and come last. The first two seats of a secured rollup are of `secured_kind`."""
+        """`watchers` have no seats and come last. `seat_kinds` is for the first two seats of secured rollups."""
         self._behaviour = draw_executor_behaviour(environment.seed)
-        self._secured_kind = secured_kind
+        self._seat_kinds = seat_kinds or {}
         self.nodes: list[Executor] = []
         observers = Observers()
         self._add_nodes(replace(environment, observer=observers), scheme, history, (*newcomers, *watchers))
@@ -73,8 +74,8 @@ class ExecutorCluster:
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
-            if rollup.is_secured:
-                faulty = (self._secured_kind,) * 2
+            if rollup.id in self._seat_kinds:
+                faulty = (self._seat_kinds[rollup.id],) * 2
             for position, member in enumerate(rollup.executors):
                 kind = faulty[position] if position < len(faulty) else Executor
                 identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), kind is Executor)

@@ -519,6 +519,21 @@ _SECURITY = (
     Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("W6",)),
 )
 
+_WITH_VALIDITY = SimulationOptions(validity="always", faults=())
+_VALIDITY = (
+    Mutant("impossible_payment_runs", "Z3", NEVER, killed_by=("Z6",), options=_WITH_VALIDITY),
+    Mutant("void_payment_exported", "Z6", NEVER, killed_by=("I28",), options=_WITH_VALIDITY),
+    # These two first show as deposits that are not burned as in the reference interpreter.
+    Mutant("proof_unverified", "Z6", DROP, killed_by=("A17",), options=_WITH_VALIDITY),
+    Mutant(
+        "fold_from_genesis_refused",
+        "Z6",
+        Edit("$_ if $_ else $PROVEN", "$PROVEN"),
+        killed_by=("A17",),
+        options=_WITH_VALIDITY,
+    ),
+)
+
 GROUPS: dict[str, tuple[Mutant, ...]] = {
     "agreement": _AGREEMENT,
     "data": _DATA,
@@ -531,6 +546,7 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "evm": _EVM,
     "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
     "security": (*_WATCHING, *(replace(mutant, external=True, options=_WITH_OPTIMISTIC) for mutant in _SECURITY)),
+    "validity": _VALIDITY,
 }
 MUTANTS = {mutant.name: mutant for group in GROUPS.values() for mutant in group}
 

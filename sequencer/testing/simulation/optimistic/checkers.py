@@ -105,9 +105,10 @@ class FinalityChecker(LogObserver):
         if count and progress.final_root != (applied[-1].root if applied else compute_state_root(executed[0].before)):
             self._report("I28", f"the final root is not that of the true state after {count} steps")
         exports = [each.export for each in applied if each.export is not None]
-        waiting = [
-            decode(bytes(system[key]), CrossRollupMessage, key).id for key in system if key.startswith(OUTBOX_PREFIX)
-        ]
+        outbox = (
+            decode(bytes(system[key]), CrossRollupMessage, key) for key in system if key.startswith(OUTBOX_PREFIX)
+        )
+        waiting = [each.id for each in outbox if each.source == OPTIMISTIC_ROLLUP]
         waiting += [each.id for each in engine.pending if each.message and each.message.source == OPTIMISTIC_ROLLUP]
         if sorted(waiting + self._delivered) != sorted(
             each.id for each in exports if each.destination != L1_DESTINATION

@@ -1,29 +1,22 @@
-"""The users of the optimistic rollup, and the accounts that bond, unbond and send hostile challenges.
-
-Each sender signs a few bundles, and resends them until the log has admitted them all.
-"""
+"""The users of the optimistic rollup, and the accounts that bond, unbond and send hostile challenges."""
 
 from __future__ import annotations
 
 import random
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import TypeAlias
 
-from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.protocol.items.bundle import BOND, UNBOND, Argument, Bundle, Leg, Operation, OutputReference
+from sequencer.protocol.items.bundle import BOND, UNBOND, Argument, Leg, Operation, OutputReference
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.security.uploads import make_upload_legs
-from sequencer.testing.simulation.clients import RETRY_US, START_US, STOP_US
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.log_fuzzer import challenges
@@ -33,6 +26,7 @@ from sequencer.testing.simulation.reference import PLUGIN_VM, ReferenceInterpret
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from sequencer.testing.simulation.senders import Draft, Draw, Senders
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
 from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
@@ -41,9 +35,6 @@ CHANNEL = 14
 USERS = ("account0", "account1")
 """The first of them receives the L1's deposits."""
 SPAMMERS = ("account4", "account5", "account6")
-
-_Draft: TypeAlias = tuple[tuple[Leg, ...], bool]
-"""The legs of a bundle, and whether it waits for a verdict."""
 
 
 class OptimisticClients:
@@ -66,33 +57,19 @@ class OptimisticClients:
 
     def start(self, nodes: Sequence[SimulatedNode]) -> None:
         """Schedule each sender's first turn."""
-        self._nodes = nodes
-        senders: dict[str, Callable[[Address], list[_Draft]]] = {WATCHER: self._draw_bond}
+        senders: dict[str, Draw] = {WATCHER: self._draw_bond}
         for name, key in zip(USERS, USER_KEYS, strict=True):
             senders[name] = partial(self._draw_wrappers, key) if self._rollup.chain_id else self._draw_bundles
         senders |= dict.fromkeys(SPAMMERS, self._draw_spam) | dict.fromkeys(SEATS[:2], self._draw_for_seat)
-        for name, draw in senders.items():
-            self._scheduler.call_at(START_US, self._take_turn, self._scheme.make_signer(name), draw, [])
-
-    def _take_turn(self, signer: Signer, draw: Callable[[Address], list[_Draft]], sent: list[SignedBundle]) -> None:
-        rng, payer = self._rng, signer.public_key
-        sequence = self._reference.sequences.get((payer, CHANNEL), 0)
-        sent = [each for each in sent if each.bundle.sequence >= sequence]
-        drafts = () if sent or self._scheduler.now_us > STOP_US else draw(payer)
-        for number, (legs, needs_verdict) in enumerate(drafts, sequence):
-            within = (self._genesis.item_rules.min_decide_within + rng.choice((0, 3))) * needs_verdict
-            bundle = Bundle(self._genesis.chain_id, payer, CHANNEL, number, 0, FOREVER, within, (), legs)
-            sent.append(SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)))
-        if sent:
-            rng.choice(self._nodes).submit(self._scheduler.now_us, tuple(each.item_bytes for each in sent))
         # A seat has to act before the watchers do.
-        wait_us = SECOND // 2 if payer in self._rollup.seat_accounts else rng.randint(SECOND, RETRY_US)
-        self._scheduler.call_after(wait_us, self._take_turn, signer, draw, sent)
+        turns = Senders(self._scheduler, self._rng, self._reference, nodes, CHANNEL, eager=self._rollup.seat_accounts)
+        for name, draw in senders.items():
+            turns.add(self._scheme.make_signer(name), draw)
 
-    def _draw_bundles(self, payer: Address) -> list[_Draft]:
+    def _draw_bundles(self, payer: Address) -> list[Draft]:
         return [self._draw_bundle(payer) for _ in range(self._rng.randint(0, 2))]
 
-    def _draw_bundle(self, payer: Address) -> _Draft:
+    def _draw_bundle(self, payer: Address) -> Draft:
         rng = self._rng
         asset, to, amount = rng.choice(ASSETS), rng.choice(self._users), rng.choice((1, 50, 50, 10**15))
 
@@ -118,12 +95,12 @@ class OptimisticClients:
         rollups = {leg.rollup for leg in legs}
         return legs, OPTIMISTIC_ROLLUP in rollups and (len(rollups) > 1 or rng.random() < 0.5)
 
-    def _draw_wrappers(self, key: bytes, payer: Address) -> list[_Draft]:
+    def _draw_wrappers(self, key: bytes, payer: Address) -> list[Draft]:
         """Return wrappers on the assumption that the earlier ones succeed, so that some later ones are void."""
         nonce = read_account(self._reference.get_state(OPTIMISTIC_ROLLUP, None), get_address(key)).nonce
         return [self._draw_wrapper(key, payer, nonce + offset) for offset in range(self._rng.randint(0, 2))]
 
-    def _draw_wrapper(self, key: bytes, payer: Address, nonce: int) -> _Draft:
+    def _draw_wrapper(self, key: bytes, payer: Address, nonce: int) -> Draft:
         rng, rules = self._rng, self._genesis.item_rules
         to, data, gwei = MARKER_CONTRACT, rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.3), 0
         if rng.random() < 0.4:
@@ -146,7 +123,7 @@ class OptimisticClients:
         parts: list[Leg | Transaction] = [sign_transaction(add_marker(transaction, binding), key), *others]
         return make_legs(parts, {}, payer, FOREVER, rules), bool(others) or rng.random() < 0.8
 
-    def _make_stake_operation(self, payer: Address, name: str) -> list[_Draft]:
+    def _make_stake_operation(self, payer: Address, name: str) -> list[Draft]:
         """Return the bundle that bonds or unbonds the whole bond, unless the account has done so."""
         stake, bond = self._reference.staking.stakes.get(payer), self._genesis.parameters.executor_bond
         if (stake is not None and stake.bonded > 0) == (name == BOND):
@@ -154,10 +131,10 @@ class OptimisticClients:
         self._counts[f"sent_{name}"] += 1
         return [((Leg(SYSTEM_NAMESPACE, payer, (), (Operation(name, (bond,)),), None),), False)]
 
-    def _draw_bond(self, payer: Address) -> list[_Draft]:
+    def _draw_bond(self, payer: Address) -> list[Draft]:
         return self._make_stake_operation(payer, BOND)
 
-    def _draw_spam(self, payer: Address) -> list[_Draft]:
+    def _draw_spam(self, payer: Address) -> list[Draft]:
         assertions = challenges.list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
         if not assertions or self._rng.random() > 0.15:
             return []
@@ -165,7 +142,7 @@ class OptimisticClients:
         challenge = challenges.draw_invalid_challenge(self._reference, self._rng.choice(assertions), self._rng)
         return [((leg,), False) for leg in make_upload_legs(challenge, payer)]
 
-    def _draw_for_seat(self, payer: Address) -> list[_Draft]:
+    def _draw_for_seat(self, payer: Address) -> list[Draft]:
         """Return the bundles that belong to the behaviour of the first two seats."""
         reference = self._reference
         if self._behaviour == "leaving_seats" and payer in reference.secured[OPTIMISTIC_ROLLUP].liable:
@@ -182,7 +159,7 @@ class OptimisticClients:
         self._counts["sent_self_challenges"] += 1
         return [((leg,), False) for leg in make_upload_legs(challenges.make_challenge(reference, *lies[-1]), payer)]
 
-    def _make_escape(self, payer: Address) -> _Draft:
+    def _make_escape(self, payer: Address) -> Draft:
         if not self._rollup.chain_id:
             return (Leg(OPTIMISTIC_ROLLUP, payer, (), (), None),), False
         transaction = Transaction(
