@@ -4,22 +4,30 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from hashlib import sha256
 from itertools import count, islice
+from typing import Any
 
 from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.evm_execution import Account, EvmRollup
+from sequencer_spec.evm_programs import MARKER_CONTRACT
+from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.legs import RollupTable
-from sequencer_spec.execution.security.steps import run_step
+from sequencer_spec.execution.security.evm_steps import run_evm_step
+from sequencer_spec.execution.security.steps import StepRun, run_step
 from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE, PartialTree, measure_nodes
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import leg, op, ref
+from sequencer_spec.generators.execution.security import make_secured_genesis
+from sequencer_spec.generators.execution.wrappers import REMOTE, make_plain_leg
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import ALICE, ALPHA, BOB, EXTERNAL, to_wire
 from sequencer_spec.hashing import ZERO_DIGEST, Tag
 from sequencer_spec.state_tree import get_digit, list_preimages
 from sequencer_spec.types.bundle import Condition, HeightWindow, Leg, NonceIs, Operation
-from sequencer_spec.types.genesis import Genesis, Security
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Security
+from sequencer_spec.types.primitives import RollupId
 from sequencer_spec.types.steps import Step
 
 _SECURED = replace(samples.GENESIS.get_rollup(EXTERNAL), gas_per_second=4_000_000, security=Security.OPTIMISTIC)
@@ -29,14 +37,17 @@ _PAYEE = b"\x77" * 20
 _STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{index}": 1 for index in range(30)}}
 
 
+def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis) -> StepRun:
+    if genesis.get_rollup(rollup).vm == EVM_VM:
+        return run_evm_step(tree, step, rollup, genesis)
+    return run_step(tree, step, rollup, RollupTable.from_genesis(genesis))
+
+
 @samples.report_validity
 def _replay(given: Json) -> Json:
     witness = [*map(from_hex, given["witness"]), *[bytes(given["filler"]["length"])] * given["filler"]["count"]]
-    tree, rollups = (
-        PartialTree.from_witness(from_hex(given["root"]), witness),
-        RollupTable.from_genesis(samples.read_genesis(given)),
-    )
-    result, reason, _ = run_step(tree, decode(from_hex(given["step"]), Step), given["rollup"], rollups)
+    tree, step = PartialTree.from_witness(from_hex(given["root"]), witness), decode(from_hex(given["step"]), Step)
+    result, reason, _ = _run(tree, step, given["rollup"], samples.read_genesis(given))
     loaded = sorted({to_hex(sha256(each).digest()) for each in tree.loaded})
     return {"result": to_wire(result), "reason": reason, "load": measure_nodes(tree.loaded), "loaded": loaded}
 
@@ -57,10 +68,11 @@ def _make_case(
     expect: str = "",
     genesis: Genesis = _GENESIS,
     filler: tuple[int, int] = (0, 0),
+    rollup: RollupId = EXTERNAL,
 ) -> Case:
     """Return a case whose root is the first node's. `expect` is the start of its reason, or "invalid"."""
     root = sha256(witness[0]).digest() if witness else ZERO_DIGEST
-    given: Json = {"genesis": to_wire(genesis), "rollup": EXTERNAL, "root": to_hex(root), "step": to_wire(step)}
+    given: Json = {"genesis": to_wire(genesis), "rollup": rollup, "root": to_hex(root), "step": to_wire(step)}
     given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler[0], "length": filler[1]}}
     reason = _replay(given).get("reason", "invalid")
     assert reason.startswith(expect) if expect else not reason, f"{name}: got {reason}"
@@ -222,6 +234,50 @@ def _list_limit_cases() -> Iterator[Case]:
     yield _make_case("One more byte makes it void", "W9.4 W9.6", *make(read_count, length + 1), "WITNESS_LIMIT@legs[1]")
 
 
+def _list_evm_cases() -> Iterator[Case]:
+    genesis = make_secured_genesis(has_evm=True, has_l1=True)
+    chain_id = genesis.get_rollup(REMOTE).chain_id
+    sender, carol = (f"a/{samples.make_transaction(name).sender.hex()}" for name in ("alice", "carol"))
+    state = EvmRollup(genesis.get_rollup(REMOTE), genesis).state | {sender: Account(0, 10**18).to_bytes()}
+    state |= {f"a/{index:040x}": Account(0, 1).to_bytes() for index in range(1_000, 1_200)}
+
+    def transact(**changes: Any) -> Step:
+        return Step(
+            samples.make_bundle(make_plain_leg(samples.make_transaction(chain_id=chain_id, **changes))),
+            None,
+            5,
+            genesis.time_ms + 5_000,
+        )
+
+    def withdraw(wei: int) -> Step:
+        return transact(to=WITHDRAWALS_ADDRESS, value=wei, data=_PAYEE.rjust(32, b"\0"))
+
+    def make(name: str, rules: str, step: Step, changes: State, expect: str, is_complete: bool = True) -> Case:
+        _run(tree := PartialTree.from_state(state | changes), step, REMOTE, genesis)
+        return _make_case(name, rules, step, tree.loaded[: None if is_complete else -1], expect, genesis, rollup=REMOTE)
+
+    ether = replace(samples.MESSAGE, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
+    marker, invalid = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}, "INVALID_TRANSACTION"
+    rows: list[tuple[str, str, Step, State, str]] = [
+        ("A transfer of ether loads its accounts and the head", "W9.1 W9.3", transact(), {}, ""),
+        ("A call loads the code and the storage slot", "W9.3", transact(**marker, data=samples.fill(1)), {}, ""),
+        ("A call that reverts gets its block", "W9.1", transact(**marker, data=samples.fill(1) + b"!"), {}, ""),
+        ("A deposit of ether seals a block", "W9.3 W14.3", Step(None, ether), {}, ""),
+        ("A logged withdrawal is an export", "W9.5", withdraw(10**6 * GWEI), {}, ""),
+        ("A withdrawal of a fraction of a gwei is void", "W9.6", withdraw(10**6 * GWEI + 1), {}, "VM_ERROR"),
+        ("A small logged withdrawal is void", "W9.6", withdraw(GWEI), {}, "BELOW_MINIMUM"),
+        ("A transaction with a wrong nonce is void", "W9.6", transact(nonce=1), {}, invalid),
+        ("A transaction of an account with code is void", "W9.6", transact(), {sender: state[carol]}, invalid),
+        ("A false hash of the parent determines the randomness", "W9.1", transact(), {"h/0": b"x"}, ""),
+        ("A short account makes the step void", "W9.6", transact(), {sender: b"x"}, "VM_ERROR"),
+        ("An account that is an integer makes the step void", "W9.6", transact(), {sender: 1}, "VM_ERROR"),
+        ("A malformed head makes the step void", "W9.6", transact(), {"head": b"x"}, "VM_ERROR"),
+        ("A long block hash makes the step void", "W9.6", transact(), {"h/0": bytes(33)}, "VM_ERROR"),
+    ]
+    yield from (make(*row) for row in rows)
+    yield make("A witness of a transaction without its last node is invalid", "W9.2", transact(), {}, "invalid", False)
+
+
 HANDLERS = [
     Handler(
         "step_replay",
@@ -230,6 +286,12 @@ HANDLERS = [
         bytes. Output: {valid: false} if the witness is invalid, or {valid: true, result (encoded), reason (empty unless
         the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}.""",
         _replay,
-        lambda: [*_list_result_cases(), *_list_update_cases(), *_list_witness_cases(), *_list_limit_cases()],
+        lambda: [
+            *_list_result_cases(),
+            *_list_update_cases(),
+            *_list_witness_cases(),
+            *_list_limit_cases(),
+            *_list_evm_cases(),
+        ],
     )
 ]

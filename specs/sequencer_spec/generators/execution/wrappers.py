@@ -86,14 +86,15 @@ def take_message(source: RollupId, message: Message, nonce: int = 0) -> Transact
     return pay(message.chain_id - 900, nonce, to=MAILBOX_ADDRESS, data=encode_take(900 + source, message))
 
 
-def _make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg:
+def make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg:
+    """Return the leg of a plain wrapper."""
     signed = [each if each.r else sign_as_sender(each) for each in transactions]
     return leg(rollup, op("transact", sum(each.gas for each in signed)), entries=[each.raw for each in signed])
 
 
 def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
     """Add a plain wrapper on the external EVM rollup."""
-    return s.bundle(_make_plain_leg(*transactions), **options)
+    return s.bundle(make_plain_leg(*transactions), **options)
 
 
 def _bind(
@@ -131,8 +132,8 @@ WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
 @WRAPPERS.case("a leg must have the format of its rollup, and kind 7 is the only form of embedded legs", "A36.1")
 def _(s: Scenario) -> None:
     _add(s, [put(REMOTE)], expect="UNKNOWN_ROLLUP")
-    _add(s, [_make_plain_leg(pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
-    _add(s, [_make_plain_leg(pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
+    _add(s, [make_plain_leg(pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
+    _add(s, [make_plain_leg(pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
     wrap(s, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
 
 
@@ -141,19 +142,19 @@ def _(s: Scenario) -> None:
     valid = pay(REMOTE)
     publish(s, valid, pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
     s.bundle(leg(REMOTE, op("transact", 1), entries=[b"\2"]), expect="MALFORMED")
-    s.bundle(_make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=CLIENT), expect="MALFORMED")
+    s.bundle(make_plain_leg(make_delegation(authorize(), chain_id=911), rollup=CLIENT), expect="MALFORMED")
     publish(s, valid, pay(CLIENT), expect="WRONG_CHAIN")
     publish(s, valid, sign_transaction(valid, COURIER_KEY), expect="BAD_SIGNATURE")
     cheap = {"max_fee": MIN_BASE_FEE - 1, "priority_fee": 0}
     publish(s, pay(REMOTE, **cheap), expect="UNDERPRICED")
     for address in (MARKER_ADDRESS, PLAINTEXT_MARKER_ADDRESS, FORCED_ONLY_ADDRESS):
         publish(s, valid, pay(REMOTE, access_list=((address, (fill(1),)),)), expect="BAD_BINDING")
-    s.bundle(_make_plain_leg(pay(CLIENT, **cheap), rollup=CLIENT))
+    s.bundle(make_plain_leg(pay(CLIENT, **cheap), rollup=CLIENT))
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
 def _(s: Scenario) -> None:
-    plain = _make_plain_leg(pay(REMOTE))
+    plain = make_plain_leg(pay(REMOTE))
     for changes in ({"signer": BOB}, {"access": ()}, {"operations": (op("transact", 49_999),)}):
         s.bundle(replace(plain, **changes), expect="MALFORMED")
     s.bundle(plain, DECLARED_PUT, expect="MALFORMED")
