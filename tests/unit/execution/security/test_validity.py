@@ -55,6 +55,7 @@ from tests.support.validity import (
 from tests.support.validity import make_ledger as make_recorded_ledger
 
 TRANSFER = pay("transfer", "USD", BOB, 1)
+RICH = tuple((account, 10**12) for account, _ in VALIDITY_GENESIS.fee_balances)
 
 
 @pytest.fixture
@@ -314,6 +315,36 @@ def test_Z6_proof_with_a_repeated_rollup_or_void_step_or_an_unreduced_root_is_ma
     for rollups in ((good, good), (replace(good, void_steps=(1, 1)),), (replace(good, root=b"\xff" * 32),), ()):
         with pytest.raises(DecodeError):
             decode(encode(ValidityProof(rollups, b"")), UploadContent, "upload")
+
+
+@pytest.mark.parametrize("count", [50, pytest.param(1_500, marks=pytest.mark.slow)])
+def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
+    circuits: SimulatedCircuits, count: int
+) -> None:
+    rng, log = random.Random(count), ValidityLog(replace(VALIDITY_GENESIS, fee_balances=RICH))
+    log.escape(pay("send", ALPHA, "USD", BOB, BALANCE + 1), TRANSFER, replace(TRANSFER, rollup=EPSILON))
+    folds = log.fold(circuits), log.fold(circuits, EPSILON)
+    proof = ValidityProof(
+        tuple(each.segments for each in folds), circuits.aggregate([each.checkpoint.fold for each in folds])
+    )
+    data, harness, sender = encode(proof), log.validator, ACCOUNTS[4]
+
+    def read_other_keys() -> dict[str, object]:
+        entries = harness.engine.get_state(0).get_entries()
+        own = ("burned", "state_bytes/0", "started/", "completed/", "service/")
+        return {key: value for key, value in entries if sender.hex() not in key and not key.startswith(own)}
+
+    before = read_other_keys()
+    for _ in range(count):
+        offset = rng.randrange(rng.choice([len(data) - len(proof.proof), len(data)]))
+        mutated = (
+            data[:offset] + bytes([data[offset] ^ rng.randrange(1, 256)]) + data[offset + rng.choice([1, 1, 1, 2]) :]
+        )
+        part = Leg(0, sender, (), (Operation("upload", (len(mutated), 0)),), None, (mutated,))
+        harness.run(harness.bundle(part, payer=sender))
+        assert {key for key, _ in read_other_keys().items() ^ before.items()} == set(), offset
+    harness.run(*log.make_upload(proof))
+    assert log.get_backlog().record.proven_steps == 2
 
 
 def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes_and_deliveries(
