@@ -187,6 +187,8 @@ class SyncClient(BlockingProxy[Client]):
     read_offence = _blocking(Client.read_offence)
     get_stakes = _blocking(Client.get_stakes)
     get_slashings = _blocking(Client.get_slashings)
+    get_security = _blocking(Client.get_security)
+    wait_for_steps = _blocking(Client.wait_for_steps)
     transact = _blocking(Client.transact)
     transact_with = _blocking(Client.transact_with)
     get_committees = _blocking(Client.get_committees)
