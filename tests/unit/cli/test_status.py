@@ -17,6 +17,8 @@ ROLLUP: dict[str, Any] = {
     "is_suspended": False,
     "is_frozen": False,
     "evm_chain_id": None,
+    "security": "attested",
+    "final_height": None,
 }
 
 
@@ -26,6 +28,7 @@ ROLLUP: dict[str, Any] = {
         ({}, {"external", "certified", "84"}),
         ({"is_suspended": True}, {"external", "certified", "84", "suspended"}),
         ({"is_executed": True, "resolved_height": 90}, {"external", "90"}),
+        ({"security": "optimistic", "final_height": 90}, {"external", "certified", "84", "90"}),
         ({"is_frozen": True}, {"external", "frozen"}),
         ({"kind": "embedded", "is_executed": True, "resolved_height": 90}, {"embedded", "90"}),
     ],

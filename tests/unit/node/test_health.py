@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -12,6 +13,7 @@ from trio.testing import MockClock
 
 from sequencer.node.health import HealthMonitor
 from sequencer.protocol.chain.epoch_change import Membership
+from sequencer.replica.attestation.attester import ExecutorStatus
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
 GENESIS = generate_network(DevnetConfig(4, "alpha", 7)).genesis
@@ -26,6 +28,8 @@ HEALTHY = {
     **dict.fromkeys(("executor", "sync_state", "clock_skew_ms")),
 }
 
+EXECUTOR = ExecutorStatus(1, 0, 0, is_suspended=False, is_frozen=False)
+
 
 @pytest.mark.parametrize(
     ("fault", "expected"),
@@ -39,15 +43,10 @@ HEALTHY = {
         ({"inbox_halt_reason": "block 7 changed"}, {"l1_finality_violated"}),
         ({"role": "observer", "observer_reason": "lost votes"}, {"not_signing"}),
         ({"key_mismatch": "encryption.pem does not match"}, {"wrong_key"}),
-        (
-            {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=True, dispute=None)},
-            {"frozen"},
-        ),
-        (
-            {"role": "executor", "executor": SimpleNamespace(client_error=None, is_frozen=False, dispute="a false NO")},
-            {"alarm"},
-        ),
-        ({"executor": SimpleNamespace(client_error="down", is_frozen=False, dispute=None)}, {"client_unavailable"}),
+        ({"role": "executor", "executor": replace(EXECUTOR, is_frozen=True)}, {"frozen"}),
+        ({"role": "executor", "executor": replace(EXECUTOR, dispute="a false NO")}, {"alarm"}),
+        ({"executor": replace(EXECUTOR, client_error="down")}, {"client_unavailable"}),
+        ({"executor": replace(EXECUTOR, watcher_error="unfunded")}, {"not_watching"}),
         ({"is_halted": True}, {"certificates_lagging"}),
         ({"certified_height": 2}, {"certificates_lagging"}),
         ({"finalized_height": 25}, {"execution_lagging"}),

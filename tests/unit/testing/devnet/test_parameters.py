@@ -8,7 +8,7 @@ import pytest
 
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DEVNET_PARAMETERS, DevnetConfig, generate_network
 
 
 def generate(*entries: str) -> Parameters:
@@ -20,7 +20,7 @@ def test_entries_change_only_the_named_parameters() -> None:
 
 
 def test_only_a_devnet_has_the_larger_gas_budget() -> None:
-    assert generate() == Parameters(evm_gas_per_second=10**8, evm_gas_burst=10**8, rollup_deposit=10**6)
+    assert generate() == Parameters(evm_gas_per_second=10**8, evm_gas_burst=10**8, **DEVNET_PARAMETERS)
     assert generate_network(DevnetConfig(1, "alpha", 1, has_public_keys=False)).genesis.parameters == Parameters()
 
 
