@@ -49,7 +49,7 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=2,
+        seed=3,
     ),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$A and $_ and $B", "$A and $B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
@@ -75,7 +75,7 @@ _AGREEMENT = (
         "lane_advance_unbounded",
         "V5",
         (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=9,
+        seed=15,
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=0),
@@ -101,7 +101,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=3),
     Mutant("no_bans", "C2", DROP, options=_byzantine("forging_certifier")),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
@@ -312,7 +312,7 @@ _EVIDENCE = (
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
-        seed=28,
+        seed=22,
     ),
 )
 
@@ -326,7 +326,7 @@ _ATOMICITY = (
     Mutant(
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=2),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
@@ -357,7 +357,7 @@ _ATOMICITY = (
     Mutant("partner_share_ignored", "A3", Edit("$_ >= $_ * $_", "False")),
     Mutant("message_delivered_twice", "A19", Edit("$A is not None", "$A == 0"), seed=1),
     Mutant("unreferenced_outputs_accepted", "A9", NEVER, seed=15),
-    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=6),
+    Mutant("diverged_rollup_not_frozen", "A12", DROP, killed_by=("A11", "A12"), seed=22),
 )
 
 _WITH_EXECUTORS = SimulationOptions(external="always")
@@ -420,7 +420,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=0),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=3),
 )
 
 _WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
@@ -445,7 +445,7 @@ _ENCRYPTION = (
     ),
     Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
     Mutant("plaintext_binding_unchecked", "H5", NEVER, killed_by=("I26",), options=_WITH_ENCRYPTION),
-    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=1),
+    Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=2),
     Mutant("shares_not_stored", "H10", NEVER, options=_WITH_ENCRYPTION),
     Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
     Mutant("shares_not_synced", "H10", DROP, killed_by=("I26",), options=_byzantine("withheld_shares"), seed=2),
@@ -454,13 +454,13 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=1),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=2),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM),
+    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=2),
     Mutant(
         "evm_excess_forgotten",
         "A42",
