@@ -42,7 +42,7 @@ def prove(
     from sequencer.cli.stake import get_signer
     from sequencer.cli.wallet import run_with_wallet
     from sequencer.node.prover.program import ProverProgram, build_prover
-    from sequencer.node.prover.service import ProverService, run_in_thread
+    from sequencer.node.prover.service import ProverService, reclaim_deposit, run_in_thread
 
     def report(sentence: str, fields: dict[str, object]) -> None:
         print_json({**fields, "message": sentence}) if as_json else print_line(sentence)
@@ -50,6 +50,7 @@ def prove(
     async def run(wallet: Wallet) -> None:
         genesis, payer = wallet.client.genesis, get_signer(wallet, key)
         rollups = _select_rollups(genesis, names or [])
+        await reclaim_deposit(wallet.client, payer)  # The account may not have a second one.
         if (await wallet.client.get_account(payer.address)).fee_balance < genesis.parameters.upload_deposit:
             need = f"needs a fee balance of {genesis.parameters.upload_deposit:,} for the deposit of an upload"
             raise CommandError(f"--key {key}: {need}; fund it with `sequencer account pay`", "unfunded")

@@ -42,8 +42,6 @@ class Folded(NamedTuple):
 
     segments: ProvenSegments
     checkpoint: Checkpoint
-    previous_segment: int
-    """The first segment of the backlog."""
 
 
 def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> Ledger:
@@ -82,7 +80,7 @@ def fold_backlog(
     segments = ProvenSegments(
         rollup.id, checkpoint.first_segment, backlog.end_segment, state.root, state.size, void_steps
     )
-    return Folded(segments, checkpoint, backlog.first_segment)
+    return Folded(segments, checkpoint)
 
 
 def _resume(backlog: Backlog, ledger: Ledger, checkpoint: Checkpoint | None) -> Checkpoint | None:

@@ -16,12 +16,13 @@ from sequencer.node.prover.folding import Checkpoint, Circuits, Folded, fold_bac
 from sequencer.node.store.disk import Disk
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
 from sequencer.protocol.security.payments import Backlog
 from sequencer.protocol.security.records import make_upload_key
-from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_upload_legs
 from sequencer.protocol.validity.ledger import Ledger
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
 from sequencer.sdk.builder import Account, BundleBuilder
@@ -75,14 +76,17 @@ class ProverService:
         self._rollups = sorted(rollups, key=lambda rollup: rollup.id)
         self._circuits, self._directory, self._report = circuits, directory, report
         directory.mkdir(parents=True, exist_ok=True)
-        self._ledgers: dict[RollupId, Ledger] = {}
+        self._ledgers: dict[RollupId, tuple[Ledger, ...]] = {}
+        """The states before and after the latest fold. One of them is proven unless another prover was faster."""
 
     async def run(self) -> None:
         """Prove new steps until cancelled. Failures of nodes are reported and retried."""
         while True:
             try:
-                if not await self._prove_round():
-                    await trio.sleep(POLL_SECONDS)
+                await reclaim_deposit(self._client, self._payer)
+                while True:
+                    if not await self._prove_round():
+                        await trio.sleep(POLL_SECONDS)
             except ClientError as error:
                 self._report(f"{error}; retrying", {"event": "retry", "error": str(error)})
                 await trio.sleep(RETRY_SECONDS)
@@ -103,16 +107,30 @@ class ProverService:
 
     async def _prove_round(self) -> bool:
         """Prove the current backlog of each rollup, and return whether there was any."""
-        folds = [folded for rollup in self._rollups if (folded := await self._fold(rollup)) is not None]
+        folds, failure = [], None
+        for rollup in self._rollups:
+            try:
+                if (folded := await self._fold(rollup)) is not None:
+                    folds.append(folded)
+            except ClientError as error:
+                failure = error  # A rollup whose executors are down must not hold up the others.
         for start in range(0, len(folds), AGGREGATE_SLOTS):
             group = folds[start : start + AGGREGATE_SLOTS]
-            proof = group[0].checkpoint.fold
             if len(group) > 1:
                 self._report(f"Aggregating the folds of {len(group)} rollups.", {"event": "aggregating"})
                 proofs = [each.checkpoint.fold for each in group]
                 proof = await run_in_thread(partial(self._circuits.aggregate, proofs))
-            await self._upload(ValidityProof(tuple(each.segments for each in group), proof), group)
+                await self._upload(ValidityProof(tuple(each.segments for each in group), proof))
+            # An aggregate is stale once another prover is faster on one of its rollups. The other folds are not.
+            for each in group:
+                if await self._count_final(each.segments) < each.segments.end_segment:
+                    await self._upload(ValidityProof((each.segments,), each.checkpoint.fold))
+        if failure is not None:
+            raise failure
         return bool(folds)
+
+    async def _count_final(self, segments: ProvenSegments) -> int:
+        return (await self._fetch_backlog(self._client.genesis.get_rollup(segments.rollup))).first_segment
 
     async def _fetch_backlog(self, rollup: Rollup) -> Backlog:
         response = await self._client.request(methods.GET_BACKLOG, BacklogParams(rollup.name))
@@ -125,11 +143,11 @@ class ProverService:
         backlog = await self._fetch_backlog(rollup)
         if not backlog.payments:
             return None
-        ledger = self._ledgers.get(rollup.id)
-        if ledger is None or ledger.state != backlog.record.proven:
-            if (ledger := await self._fetch_ledger(rollup, backlog)) is None:
-                return None
-            self._ledgers[rollup.id] = ledger
+        proven = next((each for each in self._ledgers.get(rollup.id, ()) if each.state == backlog.record.proven), None)
+        if proven is None and (proven := await self._fetch_ledger(rollup, backlog)) is None:
+            return None
+        ledger = await run_in_thread(proven.copy)
+        self._ledgers[rollup.id] = proven, ledger
         path, checkpoint = self._directory / f"{rollup.name}.fold", None
         with suppress(FileNotFoundError, DecodeError):
             checkpoint = decode(path.read_bytes(), Checkpoint, "checkpoint")
@@ -162,7 +180,7 @@ class ProverService:
         causes = "; ".join(problems.values())
         raise ClientError(f"no node has the proven balances of {rollup.name} ({causes}); pass --executor")
 
-    async def _upload(self, proof: ValidityProof, folds: Sequence[Folded]) -> None:
+    async def _upload(self, proof: ValidityProof) -> None:
         """Return once validators have accepted the proof, or one that makes it unnecessary."""
         client, payer = self._client, self._payer
         for leg in make_upload_legs(proof, payer.address):
@@ -174,21 +192,34 @@ class ProverService:
                 deposit = client.genesis.parameters.upload_deposit
                 remedy = f"the account needs a fee balance of {deposit:,} besides the fees, and no other uploads"
                 raise LocalError(f"the upload aborted with {receipt.reason}; {remedy}", check="prover.upload")
-        queued = methods.StateParams(SYSTEM_NAME, make_upload_key(payer.address))
-        while (await client.request(methods.GET_STATE, queued)).value is not None:  # noqa: ASYNC110
+        while await _has_upload(client, payer):  # noqa: ASYNC110
             await trio.sleep(POLL_SECONDS)
-        rollups = [client.genesis.get_rollup(each.rollup) for each in proof.rollups]
-        finals = [(await self._fetch_backlog(rollup)).first_segment for rollup in rollups]
-        if finals == [each.segments.end_segment for each in folds]:
-            names = [rollup.name for rollup in rollups]
+        remaining = [each.end_segment - await self._count_final(each) for each in proof.rollups]
+        if not any(remaining):
+            names = [client.genesis.get_rollup(each.rollup).name for each in proof.rollups]
             starts = [each.first_segment for each in proof.rollups]
             fields = {"event": "accepted", "rollups": names, "first_segments": starts, "bytes": len(proof.proof)}
             self._report(f"Validators accepted one proof of {len(proof.proof):,} bytes for {', '.join(names)}.", fields)
-        elif finals == [each.previous_segment for each in folds]:
+        elif min(remaining) > 0:
             remedy = "use the same version of this program as the validators"
             raise VerificationError(
                 f"validators refused the proof and kept its deposit; {remedy}", check="prover.refused"
             )
+
+
+async def reclaim_deposit(client: Client, payer: Account) -> None:
+    """End an upload that a crash or a failed node has interrupted, because it would lose its deposit (W8)."""
+    if await _has_upload(client, payer):
+        # This replaces an incomplete upload. It covers no segment, so it is stale and returns the deposit (Z6).
+        (leg,) = make_upload_legs(ValidityProof((ProvenSegments(1, 0, 0, ZERO_DIGEST, 0, ()),), b""), payer.address)
+        await client.transact(BundleBuilder(client.genesis).add_legs([leg]), payer)
+    while await _has_upload(client, payer):  # noqa: ASYNC110
+        await trio.sleep(POLL_SECONDS)
+
+
+async def _has_upload(client: Client, payer: Account) -> bool:
+    params = methods.StateParams(SYSTEM_NAME, make_upload_key(payer.address))
+    return (await client.request(methods.GET_STATE, params)).value is not None
 
 
 async def _fetch_balances(executor: Endpoint, rollup: Rollup, backlog: Backlog) -> list[tuple[str, int]]:

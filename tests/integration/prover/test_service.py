@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -16,7 +17,11 @@ from sequencer.node.rpc.methods import validity as handlers
 from sequencer.protocol.chain.genesis import MAX_GAS_PER_SECOND, GenesisExecutor, RollupKind, Security
 from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.host.effects import SubmissionResult
+from sequencer.protocol.security.payments import read_validity
+from sequencer.protocol.security.records import read_upload
+from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_upload_legs
 from sequencer.sdk import Account, Client
+from sequencer.sdk.builder import BundleBuilder
 from sequencer.sdk.errors import ClientError
 from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from tests.integration.rpc.conftest import RunningServer, serve
@@ -71,9 +76,12 @@ class Network:
 
     async def prove(self, directory: Path, executors: Sequence[str] | None = None) -> dict[str, int]:
         """Run a new prover until all steps are final."""
-        urls, rollups = [self.server.url] if executors is None else executors, self.node.genesis.rollups
-        service = ProverService(self.client, urls, PAYER, rollups, self.circuits, directory, self._report)
-        return await service.prove_committed()
+        return await self.make_service(directory, executors).prove_committed()
+
+    def make_service(self, directory: Path, executors: Sequence[str] | None = None, count: int = 2) -> ProverService:
+        """Return a prover of the first `count` rollups."""
+        urls, rollups = [self.server.url] if executors is None else executors, self.node.genesis.rollups[:count]
+        return ProverService(self.client, urls, PAYER, rollups, self.circuits, directory, self._report)
 
     def _report(self, _: str, fields: dict[str, object]) -> None:
         self.events.append(fields)
@@ -135,3 +143,62 @@ async def test_Z9_prover_stops_once_validators_refuse_a_proof(
     await network.node.pay(1)
     with raises(VerificationError, "prover.refused"):
         await network.prove(tmp_path)
+
+
+async def test_Z9_prover_whose_aggregate_is_overtaken_on_one_rollup_uploads_the_other_fold(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await network.node.pay(1)
+    await network.node.pay(1, rollup=2)
+    aggregate, rounds = network.circuits.aggregate, iter(range(3))
+
+    def overtake_on_alpha(folds: Sequence[bytes]) -> bytes:
+        assert next(rounds, None) is not None, "beta is never proven"
+        trio.from_thread.run(network.make_service(tmp_path / "rival", count=1).prove_committed)
+        trio.from_thread.run(network.node.pay, 1)
+        return aggregate(folds)
+
+    monkeypatch.setattr(network.circuits, "aggregate", overtake_on_alpha)
+    assert await network.prove(tmp_path) == {"alpha": 1, "beta": 1}
+
+
+async def test_Z9_rollup_without_balances_does_not_hold_up_the_others(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
+    await network.node.pay(1)
+    await network.prove(tmp_path)
+    await network.node.pay(1)
+    await network.node.pay(1, rollup=2)
+    with pytest.raises(ClientError, match="alpha"):
+        await network.prove(tmp_path, [])
+    assert read_validity(network.node.engine.get_system_value, 2).proven_steps == 1
+
+
+async def test_Z9_prover_whose_upload_fails_needs_no_executor_to_repeat_it(
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.node.prover.service.BALANCE_ATTEMPTS", 1)
+    service = network.make_service(tmp_path, [])
+    await network.node.pay(1)
+    await service.prove_committed()
+    await network.node.pay(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(network.client, "transact", AsyncMock(side_effect=ClientError("unreachable")))
+        with pytest.raises(ClientError, match="unreachable"):
+            await service.prove_committed()
+    assert await service.prove_committed() == {"alpha": 2, "beta": 0}
+
+
+async def test_Z9_running_prover_reclaims_the_deposit_of_an_interrupted_upload(
+    network: Network, tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    client, engine = network.client, network.node.engine
+    proof = ValidityProof((ProvenSegments(1, 0, 1, bytes(32), 1, ()),), bytes(100_000))
+    await client.transact(BundleBuilder(client.genesis).add_legs(make_upload_legs(proof, PAYER.address)[:1]), PAYER)
+    balance = engine.get_fee_balance(PAYER.address)
+    nursery.start_soon(network.make_service(tmp_path).run)
+    with trio.fail_after(30):
+        while read_upload(engine.get_system_value, PAYER.address):  # noqa: ASYNC110
+            await trio.sleep(0.01)
+    assert engine.get_fee_balance(PAYER.address) > balance
