@@ -15,12 +15,14 @@ from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.bundle import OutputReference
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
 from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
-from sequencer.protocol.primitives import RollupId
+from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.security.payments import (
     PaymentRecord,
     ValidityRecord,
+    make_earlier_state_key,
     make_payment_key,
     make_proven_key,
+    read_earlier_state,
     read_payment,
     read_validity,
 )
@@ -86,9 +88,15 @@ def is_current(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof)
         if (context := contexts.get(each.rollup)) is None or context.rollup.security is not Security.VALIDITY:
             return False
         progress = context.progress
-        if each.first_segment not in (0, progress.final) or not progress.final < each.end_segment <= progress.closed:
+        if not progress.final < each.end_segment <= progress.closed:
+            return False
+        if each.first_segment not in (0, progress.final) and _read_earlier_state(context, each) is None:
             return False
     return True
+
+
+def _read_earlier_state(context: RollupContext, proven: ProvenSegments) -> Digest | None:
+    return read_earlier_state(context.system.get, proven.rollup, proven.first_segment)
 
 
 def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> Sliced[bool]:
@@ -98,8 +106,9 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         before = read_validity(contexts[each.rollup].system.get, each.rollup)
         if (after := _advance(contexts[each.rollup], before, each)) is None:
             return False
+        proven = _read_earlier_state(contexts[each.rollup], each) or before.proven.compute_digest(before.domain)
         # mutant: fold_from_genesis_refused
-        first = before.genesis_digest if each.first_segment == 0 else before.proven.compute_digest(before.domain)
+        first = before.genesis_digest if each.first_segment == 0 else proven
         records.append(after)
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))
         yield
@@ -126,6 +135,9 @@ def _advance(context: RollupContext, record: ValidityRecord, proven: ProvenSegme
 
 def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRecord) -> Sliced[None]:
     system, rollup, void_steps = context.system, context.rollup.id, frozenset(proven.void_steps)
+    if final := context.progress.final:  # Other provers may be working on longer folds from the replaced state.
+        replaced = read_validity(system.get, rollup).proven.compute_digest(record.domain)
+        system.set(make_earlier_state_key(rollup, final), final.to_bytes(8) + replaced)
     system.set(make_proven_key(rollup), encode(record))
     context.set_progress(replace(context.progress, asserted=proven.end_segment, asserted_root=proven.root))
     for number in range(context.progress.final, proven.end_segment):

@@ -1,7 +1,8 @@
 """The records of validity rollups in the system state (Z3, Z6).
 
-proven/<rollup>           a `ValidityRecord`
-payment/<rollup>/<step>   a `PaymentRecord` for each step that is not final
+proven/<rollup>                     a `ValidityRecord`
+proven/<rollup>/<segment mod 512>   the segment and the digest of a proven state before it that a proof has replaced
+payment/<rollup>/<step>             a `PaymentRecord` for each step that is not final
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from sequencer.protocol.validity.step import KEY_BYTES, Payment
 
 MAX_BACKLOG_STEPS = 512
 """A backlog ends with the segment that reaches this many steps. A proof of it takes a few minutes."""
+EARLIER_STATE_SLOTS = MAX_BACKLOG_STEPS
+"""A backlog has at most this many segments, so its first state is remembered until all of them are final."""
 
 _EncodedKey: TypeAlias = Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)]
 
@@ -80,6 +83,11 @@ def make_proven_key(rollup: RollupId) -> str:
     return f"proven/{rollup}"
 
 
+def make_earlier_state_key(rollup: RollupId, segment: int) -> str:
+    """Return the key that remembers a replaced proven state, which had `segment` final segments."""
+    return f"proven/{rollup}/{segment % EARLIER_STATE_SLOTS}"
+
+
 def make_payment_key(rollup: RollupId, step: int) -> str:
     """Return the key of a `PaymentRecord`."""
     return f"payment/{rollup}/{step}"
@@ -90,6 +98,12 @@ def read_validity(read: SystemReader, rollup: RollupId) -> ValidityRecord:
     value = read(make_proven_key(rollup))
     assert isinstance(value, bytes)
     return decode(value, ValidityRecord, "proven")
+
+
+def read_earlier_state(read: SystemReader, rollup: RollupId, segment: int) -> Digest | None:
+    """Return the digest of the state before a final segment, if it was a proven state and is still remembered."""
+    value = read(make_earlier_state_key(rollup, segment))
+    return value[8:] if isinstance(value, bytes) and int.from_bytes(value[:8]) == segment else None
 
 
 def read_payment(read: SystemReader, rollup: RollupId, step: int) -> PaymentRecord:

@@ -45,7 +45,7 @@ class ProvenSegments(WireStruct, frozen=True):
 
     rollup: RollupId
     first_segment: U64
-    """Where the fold starts, which is 0 or the oldest segment that is not final."""
+    """Where the fold starts, which is 0 or the end of a recent accepted proof."""
     end_segment: U64
     """The first segment that it does not cover."""
     root: Digest

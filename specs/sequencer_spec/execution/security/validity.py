@@ -32,6 +32,7 @@ from sequencer_spec.validity import (
 
 PAYMENT_GAS = 1_000_000
 MAX_UNPROVEN_STEPS, MAX_UNPROVEN_STEPS_FOR_ESCAPES = 1_024, 4_096
+EARLIER_STATE_SLOTS = 512
 
 
 class Payment(NamedTuple):
@@ -64,6 +65,8 @@ class ValidityRollup(SecuredRollup):
         self.proven = ProvenState(genesis.compute_root(), len(genesis.balances), ZERO, ZERO)
         self.payments: list[Payment] = []
         """All payments, including the final ones."""
+        self.earlier: dict[int, tuple[int, Digest]] = {}
+        """The number of final segments and the digest of replaced proven states, by slot."""
 
     @property
     def proven_steps(self) -> int:
@@ -87,6 +90,8 @@ class ValidityRollup(SecuredRollup):
         for step, each in enumerate(self.payments[self.proven_steps :], self.proven_steps):
             fields = each.item_id, each.payer.to_bytes(24), each.recipient.to_bytes(24), each.amount
             state[f"payment/{self.rollup.id}/{step}"] = encode((*fields, to_bytes(each.step_chain)))
+        for slot, (segment, digest) in self.earlier.items():
+            state[f"proven/{self.rollup.id}/{slot}"] = segment.to_bytes(8) + to_bytes(digest)
         return super().entries | state
 
     def refuses(self, is_escape: bool) -> bool:
@@ -111,9 +116,17 @@ class ValidityRollup(SecuredRollup):
             Payment(*payment, chain, step.item_id, None if isinstance(result, Void) else result.export)
         )
 
+    @property
+    def known_states(self) -> dict[int, Digest]:
+        """The digests of the states at which a fold may start, by the segment that follows each (Z6)."""
+        return dict(self.earlier.values()) | {0: self.genesis_digest, self.final: self._hash_state(self.proven)}
+
+    def _hash_state(self, state: ProvenState) -> Digest:
+        return hash_elements(*self.domain, *state.root, state.size, *state.step_chain, *state.void_chain)
+
     def is_current(self, proven: ProvenSegments) -> bool:
         """Z6."""
-        return proven.first_segment in (0, self.final) and self.final < proven.end_segment <= self.closed
+        return proven.first_segment in self.known_states and self.final < proven.end_segment <= self.closed
 
     def compute_last_state(self, proven: ProvenSegments) -> ProvenState | None:
         """Return the state in which a current proof must end, or None if a void step lies beyond it (Z6)."""
@@ -126,14 +139,12 @@ class ValidityRollup(SecuredRollup):
 
     def compute_transition(self, proven: ProvenSegments, last: ProvenState) -> tuple[Digest, Digest]:
         """Z6."""
-        first, end = (
-            hash_elements(*self.domain, *each.root, each.size, *each.step_chain, *each.void_chain)
-            for each in (self.proven, last)
-        )
-        return self.genesis_digest if proven.first_segment == 0 else first, end
+        return self.known_states[proven.first_segment], self._hash_state(last)
 
     def accept(self, proven: ProvenSegments, last: ProvenState, block: BlockPosition) -> None:
         """Record the results of the covered segments, which the interpreter then makes final (Z6)."""
+        if self.final:
+            self.earlier[self.final % EARLIER_STATE_SLOTS] = self.final, self._hash_state(self.proven)
         self.proven = last
         for number in range(self.final, proven.end_segment):
             steps = range(self._count_steps(number), self._count_steps(number + 1))

@@ -183,7 +183,7 @@ def _(s: Scenario) -> None:
         _upload(s, malformed, "UPLOAD_MALFORMED")
 
 
-@VALIDITY.case("a fold starts from the genesis or the proven state, and any other proof is stale", "Z6.1 Z6.2")
+@VALIDITY.case("a fold starts from the genesis or a proven state, and any other proof is stale", "Z6.1 Z6.2")
 def _(s: Scenario) -> None:
     _escape(s, OVERDRAFT)
     _expect(s, _prove(s), 1)
@@ -193,9 +193,24 @@ def _(s: Scenario) -> None:
     _escape(s, PAY)
     s.bundle(PAY, within=0)
     changes: dict[str, int]
-    for changes in ({"first_segment": 1}, {"end_segment": 2}, {"end_segment": 4}, {"rollup": ALPHA}, {"rollup": 7}):
+    for changes in ({"first_segment": 3}, {"end_segment": 2}, {"end_segment": 4}, {"rollup": ALPHA}, {"rollup": 7}):
         _upload(s, _change(_prove(s), **changes), "UPLOAD_STALE")
     _expect(s, _prove(s, is_from_genesis=True), 3)
+
+
+@VALIDITY.case("a fold stays current when a shorter proof replaces its first state", "Z6.1 Z6.2 Z6.3")
+def _(s: Scenario) -> None:
+    _escape(s, PAY)
+    _expect(s, _prove(s), 1)
+    _escape(s, OVERDRAFT)
+    _escape(s, SEND)
+    short = _prove(s)
+    _escape(s, OVERDRAFT)
+    longer = _prove(s)
+    _expect(s, short, 3)
+    s.advance(restart=True)
+    _upload(s, _change(longer, first_segment=2), "UPLOAD_STALE")
+    _expect(s, longer, 4)
 
 
 @VALIDITY.case("one aggregate covers both ends of a transfer between two rollups", "Z6.3 Z7.1")

@@ -218,6 +218,14 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
     assert log.make_ledger().state == ledger.state
 
 
+@pytest.mark.parametrize("asset", ["", "USD/" + BOB.hex()[:8], "a" * 128, "\u00fc" * 64])
+def test_Z3_payment_of_an_impossible_asset_is_void(circuits: SimulatedCircuits, asset: str) -> None:
+    log = ValidityLog()
+    log.escape(pay("transfer", asset, BOB, 1), pay("send", ALPHA, asset, BOB, 1))
+    folded = log.fold(circuits)
+    assert (folded.segments.void_steps, log.upload(folded)) == ((0, 1), "accepted")
+
+
 def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_proven(
     circuits: SimulatedCircuits,
 ) -> None:
@@ -272,7 +280,7 @@ def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircu
     assert log.upload(whole) == "accepted"
 
 
-def test_Z6_fold_may_start_from_the_genesis_or_the_proven_state_only(circuits: SimulatedCircuits) -> None:
+def test_Z6_fold_may_start_from_the_genesis_or_a_proven_state_only(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1))
     first = log.fold(circuits)
@@ -284,13 +292,42 @@ def test_Z6_fold_may_start_from_the_genesis_or_the_proven_state_only(circuits: S
     log.escape(TRANSFER)
     longer = log.fold(circuits, previous=from_genesis.checkpoint)
     for stale in (
-        replace(longer.segments, first_segment=1),
+        replace(longer.segments, first_segment=3),
         replace(longer.segments, end_segment=4),
         replace(longer.segments, rollup=EPSILON),
         replace(longer.segments, rollup=ALPHA),
     ):
         assert log.upload(longer._replace(segments=stale)) == "UPLOAD_STALE"
     assert log.upload(longer._replace(segments=replace(longer.segments, void_steps=(0,)))) == "accepted"
+
+
+def test_Z6_short_proofs_that_come_first_do_not_make_a_longer_one_stale(circuits: SimulatedCircuits) -> None:
+    log, overdraft = ValidityLog(), pay("send", ALPHA, "USD", BOB, BALANCE + 1)
+    log.escape(TRANSFER)
+    assert log.upload(log.fold(circuits)) == "accepted"
+    log.escape(overdraft, pay("send", ALPHA, "USD", BOB, 5))
+    short = log.fold(circuits)
+    log.escape(TRANSFER)
+    longer = log.fold(circuits)
+    log.escape(overdraft, pay("send", ALPHA, "USD", BOB, 7))
+    longest = log.fold(circuits)
+    assert (log.upload(short), log.deliver(), log.upload(longer)) == ("accepted", [5], "accepted")
+    log.restart()
+    assert log.upload(longest._replace(segments=replace(longest.segments, first_segment=2))) == "refused"
+    assert (log.upload(longest), log.deliver(), log.upload(longest)) == ("accepted", [7], "UPLOAD_STALE")
+
+
+def test_Z6_proof_from_a_forgotten_state_keeps_its_deposit(
+    circuits: SimulatedCircuits, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(payments, "EARLIER_STATE_SLOTS", 1)
+    log = ValidityLog()
+    for _ in range(3):
+        log.escape(TRANSFER)
+        assert log.upload(log.fold(circuits)) == "accepted"
+    log.escape(TRANSFER)
+    folded = log.fold(circuits)
+    assert log.upload(folded._replace(segments=replace(folded.segments, first_segment=1))) == "UPLOAD_STALE"
 
 
 def test_Z6_proof_for_another_rollup_is_refused(circuits: SimulatedCircuits) -> None:
