@@ -27,6 +27,7 @@ from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulat
 from tests.integration.rpc.conftest import RunningServer, serve
 from tests.support.errors import raises
 from tests.support.rpc_backend import InMemoryBackend, make_genesis, make_signer, make_transfer
+from tests.support.waiting import wait_until
 
 PAYER = Account(sha256(b"bob").digest())
 
@@ -198,7 +199,5 @@ async def test_Z9_running_prover_reclaims_the_deposit_of_an_interrupted_upload(
     await client.transact(BundleBuilder(client.genesis).add_legs(make_upload_legs(proof, PAYER.address)[:1]), PAYER)
     balance = engine.get_fee_balance(PAYER.address)
     nursery.start_soon(network.make_service(tmp_path).run)
-    with trio.fail_after(30):
-        while read_upload(engine.get_system_value, PAYER.address):  # noqa: ASYNC110
-            await trio.sleep(0.01)
+    await wait_until(lambda: read_upload(engine.get_system_value, PAYER.address) is None)
     assert engine.get_fee_balance(PAYER.address) > balance
