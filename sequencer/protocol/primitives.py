@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Annotated, NamedTuple, TypeAlias
 
 from msgspec import Meta
@@ -48,6 +49,8 @@ StoredValue: TypeAlias = Annotated[int, Meta(ge=1)] | Annotated[bytes, Meta(min_
 """The value of a state key that is present."""
 StateValue: TypeAlias = int | bytes
 """A positive 64-bit amount or 1..1024 bytes. Writing zero or empty bytes deletes the key."""
+ReadState: TypeAlias = Callable[[str], StateValue | None]
+"""Reads one key of a state, usually the system state."""
 
 
 class Instant(NamedTuple):

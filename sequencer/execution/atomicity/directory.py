@@ -15,7 +15,6 @@ from msgspec import structs
 
 from sequencer.execution.atomicity.stake_operations import parse_encoded
 from sequencer.execution.staking import ledger
-from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import (
     DIRECTORY_KEY,
@@ -40,7 +39,7 @@ from sequencer.protocol.codec import U32_MAX, decode, encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR
 from sequencer.protocol.parameters import MAX_STATE_BYTES
-from sequencer.protocol.primitives import Epoch, RollupId
+from sequencer.protocol.primitives import Epoch, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, OperationTable, Revert, Value
 

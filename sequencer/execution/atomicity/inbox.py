@@ -13,7 +13,6 @@ from dataclasses import replace
 from msgspec import structs
 
 from sequencer.execution.atomicity.outcome import BundleOutcome, ExecutionConfig
-from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
@@ -23,7 +22,7 @@ from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze
 from sequencer.protocol.items.item import CertifiedSegment
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, ReadState
 from sequencer.protocol.state.journal import Journal
 
 BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION", pays_full_fee=False)

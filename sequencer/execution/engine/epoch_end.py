@@ -5,7 +5,7 @@ from __future__ import annotations
 from sequencer.execution.atomicity.directory import record_directory
 from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.atomicity.stake_operations import pay_out_unbonded
-from sequencer.execution.staking.committees import ReadState, record_epoch_end
+from sequencer.execution.staking.committees import record_epoch_end
 from sequencer.execution.staking.election import elect
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.chain.block import BlockHeader
@@ -13,6 +13,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import BridgeState
 from sequencer.protocol.codec import U64_MAX, decode, encode
 from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY, ETHER
+from sequencer.protocol.primitives import ReadState
 from sequencer.protocol.results.claims import AssetClaims, SumNode
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext

@@ -13,8 +13,7 @@ apply deliveries. All bookkeeping is in the system state, so every node agrees o
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Container, Mapping
-from typing import TypeAlias
+from collections.abc import Container, Mapping
 
 from sequencer.execution.messaging import reserves
 from sequencer.protocol.crypto.merkle import compute_root
@@ -22,7 +21,7 @@ from sequencer.protocol.items.assets import make_balance_key, make_outbox_key
 from sequencer.protocol.items.bundle import SEND, Bundle
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Digest, Height, RollupId, StateValue
+from sequencer.protocol.primitives import Digest, Height, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import VM
 
@@ -32,9 +31,6 @@ MAX_IN_FLIGHT = 1_024
 """The maximum number of undelivered messages per source rollup."""
 EMPTY_OUTBOX_ROOT = compute_root(())
 NO_SENDS: Mapping[RollupId, int] = {}
-
-SystemReader: TypeAlias = Callable[[str], StateValue | None]
-"""Reads one key of the system state."""
 
 
 def make_delivered_key(message_id: Digest) -> str:
@@ -60,7 +56,7 @@ def record_outbox_root(system: Journal, rollup: RollupId, height: Height, root: 
     system.set(make_latest_root_key(rollup), height)
 
 
-def get_outbox_root(read: SystemReader, rollup: RollupId, height: Height) -> Digest | None:
+def get_outbox_root(read: ReadState, rollup: RollupId, height: Height) -> Digest | None:
     """Return the rollup's outbox root at `height`, or None if it was never recorded or has been overwritten."""
     recorded = read(make_root_key(rollup, height))
     if not isinstance(recorded, bytes) or recorded[:8] != height.to_bytes(8, "big"):
@@ -68,13 +64,13 @@ def get_outbox_root(read: SystemReader, rollup: RollupId, height: Height) -> Dig
     return recorded[8:]
 
 
-def get_latest_root_height(read: SystemReader, rollup: RollupId) -> Height | None:
+def get_latest_root_height(read: ReadState, rollup: RollupId) -> Height | None:
     """Return the latest height with a recorded outbox root, if any."""
     height = read(make_latest_root_key(rollup))
     return height if isinstance(height, int) else None
 
 
-def check_delivery(read: SystemReader, delivery: MessageDelivery) -> Rejection | None:
+def check_delivery(read: ReadState, delivery: MessageDelivery) -> Rejection | None:
     """Return a rejection if the message was already delivered, has an invalid proof or overdraws its source."""
     message = delivery.message
     # mutant: message_delivered_twice
@@ -130,7 +126,7 @@ def count_sends(bundle: Bundle, secured: Container[RollupId] = ()) -> Mapping[Ro
     return Counter(sources) if sources else NO_SENDS
 
 
-def check_sends(read: SystemReader, sends: Mapping[RollupId, int], would_wait: bool) -> Rejection | None:
+def check_sends(read: ReadState, sends: Mapping[RollupId, int], would_wait: bool) -> Rejection | None:
     """Return an OUTBOX_FULL rejection if the sends would exceed a source's in-flight limit.
 
     A bundle that would wait may use only three quarters of the limit. Otherwise it could block all other senders until
@@ -162,7 +158,7 @@ def make_in_flight_key(rollup: RollupId) -> str:
     return f"in_flight/{rollup}"
 
 
-def get_in_flight(read: SystemReader, rollup: RollupId) -> int:
+def get_in_flight(read: ReadState, rollup: RollupId) -> int:
     """Return the number of messages from the rollup that are reserved or sent but not yet delivered."""
     value = read(make_in_flight_key(rollup))
     return value if isinstance(value, int) else 0

@@ -15,7 +15,6 @@ from typing import NamedTuple
 from pyrsistent import PMap, pmap
 
 from sequencer.execution.messaging.deliveries import (
-    SystemReader,
     check_delivery,
     get_in_flight,
     get_latest_root_height,
@@ -30,7 +29,7 @@ from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_outbox_key
 from sequencer.protocol.items.cross_rollup import CrossRollupMessage, MessageDelivery
 from sequencer.protocol.items.leaves import MerklePath
 from sequencer.protocol.items.outcome import Rejection
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, ReadState, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree, Writes
 
@@ -123,7 +122,7 @@ class OutboxTracker:
         states: Mapping[RollupId, StateTree],
         is_external: Mapping[RollupId, bool],
         height: Height,
-        read_system: SystemReader,
+        read_system: ReadState,
         has_exports: bool = False,
     ) -> None:
         """Scan the `states` after `height` for messages. `read_system` must always read the latest finished block.

@@ -16,17 +16,17 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.attestation import ExecutorCertificate, Verdict, VerdictAttestation
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN, Parameters
-from sequencer.protocol.primitives import Address
-from sequencer.protocol.security.records import SystemReader, make_liability_key
+from sequencer.protocol.primitives import Address, ReadState
+from sequencer.protocol.security.records import make_liability_key
 from sequencer.protocol.state.journal import Journal
 
 
-def is_bonded(read: SystemReader, account: Address, parameters: Parameters) -> bool:
+def is_bonded(read: ReadState, account: Address, parameters: Parameters) -> bool:
     """Return whether the account's signatures count."""
     return read_stake(read, account).bonded >= parameters.executor_bond
 
 
-def has_bonded_threshold(read: SystemReader, rollup: Rollup, seats: Iterable[int], parameters: Parameters) -> bool:
+def has_bonded_threshold(read: ReadState, rollup: Rollup, seats: Iterable[int], parameters: Parameters) -> bool:
     """Return whether enough of `seats` are bonded to form a certificate."""
     accounts = rollup.seat_accounts
     return sum(is_bonded(read, accounts[seat], parameters) for seat in seats) >= rollup.executor_threshold

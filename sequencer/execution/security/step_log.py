@@ -11,8 +11,8 @@ from typing import NamedTuple
 from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.items.attestation import Assertion
 from sequencer.protocol.items.steps import Step, StepResult
-from sequencer.protocol.primitives import Digest, Height, RollupId, StateKey, StoredValue
-from sequencer.protocol.security.records import SystemReader, read_assertion
+from sequencer.protocol.primitives import Digest, Height, ReadState, RollupId, StateKey, StoredValue
+from sequencer.protocol.security.records import read_assertion
 from sequencer.protocol.security.uploads import Challenge
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.steps import StepVM, make_witness
@@ -73,7 +73,7 @@ class StepLog:
             else:
                 self.discard(assertion.segment + 1)
 
-    def check_fraud_stands(self, read: SystemReader) -> None:
+    def check_fraud_stands(self, read: ReadState) -> None:
         """Forget `fraud` if it is final or dropped. That may have happened in a block that state sync has skipped."""
         if self.fraud is not None:
             record = read_assertion(read, self.fraud.rollup, self.fraud.segment)

@@ -150,9 +150,8 @@ class Supervisor:
                 self._logs[rollup].discard(context.progress.final)
 
     def _verify_next(self) -> Sliced[None]:
-        if (queued := self._uploads.dequeue()) is None:
+        if (account := self._uploads.dequeue()) is None:
             return
-        account, _ = queued
         content = self._decode(account)
         if isinstance(content, ValidityProof):
             is_stale = not validity.is_current(self.contexts, content)  # An earlier proof may have overtaken it.

@@ -88,12 +88,11 @@ class Uploads:
         self._system.set(make_upload_key(account), encode(replace(self._get(account), challenged=challenged)))
         self._completed.push(account)
 
-    def dequeue(self) -> tuple[Address, Upload] | None:
-        """Return the oldest queued upload, which the caller must `settle`."""
-        if (account := self._completed.peek()) is None:
-            return None
-        self._completed.pop()
-        return account, self._get(account)
+    def dequeue(self) -> Address | None:
+        """Return the account of the oldest queued upload, which the caller must `settle`."""
+        if (account := self._completed.peek()) is not None:
+            self._completed.pop()
+        return account
 
     def settle(self, account: Address, is_refunded: bool) -> None:
         """Remove an upload, and return or burn its deposit."""

@@ -10,10 +10,9 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping
 
-from sequencer.execution.staking.committees import ReadState
 from sequencer.execution.staking.ledger import make_validator_key, read_stake
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import Address, ReadState
 from sequencer.protocol.state.journal import Journal
 
 MAX_CANDIDATES = 2 * MAX_COMMITTEE_SIZE

@@ -8,10 +8,10 @@ The closing block of epoch e records committee e + 2, so new validators have a w
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import lru_cache, partial
 from itertools import count
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
@@ -19,10 +19,8 @@ from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.committee import Committee, Validator, make_committee
 from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Epoch, Height, StateValue
+from sequencer.protocol.primitives import Epoch, Height, ReadState
 from sequencer.protocol.state.journal import Journal
-
-ReadState: TypeAlias = Callable[[str], StateValue | None]
 
 
 class EpochStart(NamedTuple):

@@ -17,12 +17,11 @@ import struct
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.chain.staking import HOST_ROLES, KeyRole
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Validator
 from sequencer.protocol.items.bundle import is_valid_key
-from sequencer.protocol.primitives import Address, Epoch, StateValue
+from sequencer.protocol.primitives import Address, Epoch, ReadState, StateValue
 
 EPOCH_KEY = "epoch"
 STAKED_KEY = "staked"

@@ -12,10 +12,9 @@ import struct
 from collections import Counter
 from typing import NamedTuple
 
-from sequencer.execution.staking.committees import ReadState
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.committee import Committee
-from sequencer.protocol.primitives import Address, ValidatorIndex
+from sequencer.protocol.primitives import Address, ReadState, ValidatorIndex
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import Revert
 

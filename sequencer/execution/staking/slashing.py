@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import update_candidate
-from sequencer.execution.staking.committees import ReadState
 from sequencer.execution.staking.unbonding import StakingRules, is_liability_over
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U64, WireStruct, decode, encode
 from sequencer.protocol.items.accusation import Accusation, ConsensusOffence, Offence
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Address, Epoch, Height
+from sequencer.protocol.primitives import Address, Epoch, Height, ReadState
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from sequencer.execution.staking.committees import ReadState
 from sequencer.execution.staking.ledger import (
     EPOCH_KEY,
     STAKED_KEY,
@@ -22,7 +21,7 @@ from sequencer.execution.staking.ledger import (
 )
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.inbox import ANCHORED_EPOCHS_KEY, BRIDGE_FROZEN_KEY
-from sequencer.protocol.primitives import Address, RollupId
+from sequencer.protocol.primitives import Address, ReadState, RollupId
 from sequencer.protocol.security.records import is_liable
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.builtin.context import Revert

@@ -13,8 +13,8 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta
 
 from sequencer.protocol.codec import U64, WireStruct, decode
-from sequencer.protocol.primitives import Digest, RollupId, StateValue
-from sequencer.protocol.security.records import SystemReader, read_progress, read_segment
+from sequencer.protocol.primitives import Digest, ReadState, RollupId, StateValue
+from sequencer.protocol.security.records import read_progress, read_segment
 from sequencer.protocol.validity.state import ProvenState, make_domain
 from sequencer.protocol.validity.step import KEY_BYTES, Payment
 
@@ -93,27 +93,27 @@ def make_payment_key(rollup: RollupId, step: int) -> str:
     return f"payment/{rollup}/{step}"
 
 
-def read_validity(read: SystemReader, rollup: RollupId) -> ValidityRecord:
+def read_validity(read: ReadState, rollup: RollupId) -> ValidityRecord:
     """Return the record of a validity rollup, which exists from the genesis on."""
     value = read(make_proven_key(rollup))
     assert isinstance(value, bytes)
     return decode(value, ValidityRecord, "proven")
 
 
-def read_earlier_state(read: SystemReader, rollup: RollupId, segment: int) -> Digest | None:
+def read_earlier_state(read: ReadState, rollup: RollupId, segment: int) -> Digest | None:
     """Return the digest of the state before a final segment, if it was a proven state and is still remembered."""
     value = read(make_earlier_state_key(rollup, segment))
     return value[8:] if isinstance(value, bytes) and int.from_bytes(value[:8]) == segment else None
 
 
-def read_payment(read: SystemReader, rollup: RollupId, step: int) -> PaymentRecord:
+def read_payment(read: ReadState, rollup: RollupId, step: int) -> PaymentRecord:
     """Return a step that has committed and is not final."""
     value = read(make_payment_key(rollup, step))
     assert isinstance(value, bytes)
     return decode(value, PaymentRecord, "payment")
 
 
-def read_backlog(read: SystemReader, rollup: RollupId) -> Backlog:
+def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
     """Return what the next proof of a validity rollup should cover."""
     progress, payments = read_progress(read, rollup), list[Payment]()
     end = progress.final

@@ -12,20 +12,17 @@ upload/<hex account>              an `Upload`
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterator
-from typing import Annotated, TypeAlias
+from collections.abc import Iterator
+from typing import Annotated
 
 from msgspec import Meta
 
 from sequencer.protocol.chain.genesis import MAX_EXECUTORS
 from sequencer.protocol.codec import U64, WireStruct, decode
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS
-from sequencer.protocol.primitives import Address, Digest, Height, RollupId, StateValue
+from sequencer.protocol.primitives import Address, Digest, Height, ReadState, RollupId
 
 SIGNER_BYTES = MAX_EXECUTORS // 8
-
-SystemReader: TypeAlias = Callable[[str], StateValue | None]
-"""Reads one key of the system state."""
 
 
 class Progress(WireStruct, frozen=True):
@@ -151,40 +148,38 @@ def make_upload_key(account: Address) -> str:
     return f"upload/{account.hex()}"
 
 
-def read_progress(read: SystemReader, rollup: RollupId) -> Progress:
+def read_progress(read: ReadState, rollup: RollupId) -> Progress:
     """Return the record of a secured rollup, which exists from the genesis on."""
     value = read(make_progress_key(rollup))
     assert isinstance(value, bytes)
     return decode(value, Progress, "progress")
 
 
-def read_segment(read: SystemReader, rollup: RollupId, number: int) -> Segment | None:
+def read_segment(read: ReadState, rollup: RollupId, number: int) -> Segment | None:
     """Return a segment unless it is final or has no step yet."""
     value = read(make_segment_key(rollup, number))
     return decode(value, Segment, "segment") if isinstance(value, bytes) else None
 
 
-def read_assertion(read: SystemReader, rollup: RollupId, number: int) -> AssertionRecord | None:
+def read_assertion(read: ReadState, rollup: RollupId, number: int) -> AssertionRecord | None:
     """Return the assertion on a segment while it is open to challenges."""
     value = read(make_assertion_key(rollup, number))
     return decode(value, AssertionRecord, "assertion") if isinstance(value, bytes) else None
 
 
-def read_upload(read: SystemReader, account: Address) -> Upload | None:
+def read_upload(read: ReadState, account: Address) -> Upload | None:
     """Return an account's upload while its deposit is held."""
     value = read(make_upload_key(account))
     return decode(value, Upload, "upload") if isinstance(value, bytes) else None
 
 
-def read_final_height(read: SystemReader, rollup: RollupId, height: Height) -> Height:
+def read_final_height(read: ReadState, rollup: RollupId, height: Height) -> Height:
     """Return the greatest height up to which all steps of the rollup are final, in the state after `height`."""
     oldest = read_segment(read, rollup, read_progress(read, rollup).final)
     return height if oldest is None else oldest.opened_height - 1
 
 
-def read_step_status(
-    read: SystemReader, rollup: RollupId, item_id: Digest, decided_height: Height
-) -> StepStatus | None:
+def read_step_status(read: ReadState, rollup: RollupId, item_id: Digest, decided_height: Height) -> StepStatus | None:
     """Return the standing of an item that committed at `decided_height`, or None if the state no longer tells."""
     if read(make_void_key(rollup, item_id)):
         return StepStatus.VOID
@@ -193,6 +188,6 @@ def read_step_status(
     return StepStatus.FINAL if decided_height > read_progress(read, rollup).forgotten_height else None
 
 
-def is_liable(read: SystemReader, rollup: RollupId, account: Address, height: Height) -> bool:
+def is_liable(read: ReadState, rollup: RollupId, account: Address, height: Height) -> bool:
     """Return whether something that the account has signed may not be final in the block at `height` (W5)."""
     return int(read(make_liability_key(rollup, account)) or 0) > read_final_height(read, rollup, height - 1)

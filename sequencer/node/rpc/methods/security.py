@@ -14,9 +14,10 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.items.item import ItemKind
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import ReadState
 from sequencer.protocol.results.proofs import Receipt
 from sequencer.protocol.security import records
-from sequencer.protocol.security.records import StepStatus, SystemReader
+from sequencer.protocol.security.records import StepStatus
 
 
 @handles(methods.GET_SECURITY)
@@ -56,7 +57,7 @@ def _describe(rollup: Rollup, state: ExecutedState, parameters: Parameters) -> S
     )
 
 
-def _list_windows(read: SystemReader, rollup: Rollup, numbers: range, parameters: Parameters) -> Iterator[WindowInfo]:
+def _list_windows(read: ReadState, rollup: Rollup, numbers: range, parameters: Parameters) -> Iterator[WindowInfo]:
     for number in numbers[:MAX_LISTED_WINDOWS]:
         segment, record = records.read_segment(read, rollup.id, number), records.read_assertion(read, rollup.id, number)
         if segment is not None and record is not None:

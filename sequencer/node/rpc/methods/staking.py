@@ -7,12 +7,12 @@ from sequencer.api.encoding import Amount
 from sequencer.api.methods import MAX_SLASHINGS_PER_QUERY, SlashingsParams, StakesParams
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.candidates import read_candidates
-from sequencer.execution.staking.committees import ReadState, read_committee
+from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.service import read_service
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
 from sequencer.execution.staking.unbonding import UNBONDING_EPOCHS
 from sequencer.node.rpc.dispatch import CallContext, handles
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 
 
 @handles(methods.GET_STAKES)
