@@ -7,25 +7,22 @@ from collections.abc import Callable, Collection, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.protocol.codec import decode
 from sequencer.protocol.ethereum.state import read_account
-from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_withdrawn_key, sum_assets
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.assets import sum_assets
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.steps import L1_DESTINATION
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, StateValue
+from sequencer.protocol.primitives import Address, StateValue
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.security.records import Progress, read_progress, read_segment
 from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.checkers.secured import SecuredChecker
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.log_fuzzer.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.steps import Applied, Void
 
@@ -33,8 +30,8 @@ ASSERTED_WITHIN_MS = 15_000
 """At the end of a run, a segment has a true assertion if any account could have asserted it for this long."""
 
 
-class FinalityChecker(LogObserver):
-    """Compares the validators' state with the true results (I28, I29). The reference must apply each block first."""
+class FinalityChecker(SecuredChecker):
+    """Compares the validators' state with the true results (I28, I29)."""
 
     def __init__(
         self,
@@ -43,16 +40,13 @@ class FinalityChecker(LogObserver):
         reference: ReferenceInterpreter,
         executors: Sequence[Executor],
     ) -> None:
-        super().__init__(history, check)
-        self._reference = reference
+        super().__init__(history, check, reference, (OPTIMISTIC_ROLLUP,))
         own = [node for node in executors if node.identity.rollup == OPTIMISTIC_ROLLUP]
         self._watchers = [node for node in own if type(node) is Executor]
         self._honest: Collection[Address] = [node.identity.signer.public_key for node in own if not node.forges]
         self._fee_total = sum_fees(reference.system_state)
-        self._delivered: list[Digest] = []
         self._secured = reference.secured[OPTIMISTIC_ROLLUP]
-        self._time_ms = self._checked_height = self._final = 0
-        self.counts: Counter[str] = Counter()
+        self._final = 0
 
     @property
     def is_watched(self) -> bool:
@@ -60,31 +54,16 @@ class FinalityChecker(LogObserver):
         return any(not node.snapshots_installed for node in self._watchers)
 
     def on_block(self, block: ExecutedBlock) -> None:
-        self._time_ms = block.header.time_ms
-        for decision in block.decisions:
-            message = self._ordered.get(decision.item_id)
-            if isinstance(message, CrossRollupMessage) and message.source == OPTIMISTIC_ROLLUP:
-                self._delivered.append(message.id)
-            elif decision.reason.startswith("UPLOAD_"):
-                self.counts[decision.reason.lower()] += 1
+        super().on_block(block)
+        self.counts.update(each.reason.lower() for each in block.decisions if each.reason.startswith("UPLOAD_"))
 
-    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
-        super().on_executed(node, block)
-        if node.replica is None or not self._checked_height < self._height == node.replica.engine.height:
-            return
-        self._checked_height, engine = self._height, node.replica.engine
-        system = dict(engine.get_state(SYSTEM_NAMESPACE).get_entries())
+    def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
         self._check_windows(read_progress(system.get, OPTIMISTIC_ROLLUP))
         if self.is_watched:
             self._check_truth(engine, system)
         if sum_fees(system) != self._fee_total:
             self._report("A17", "fee balances, stakes, deposits and burned fees do not add up")
-        if system != (expected := self._reference.system_state):
-            key = min(key for key in system | expected if system.get(key) != expected.get(key))
-            self._report("W6", f"the system key {key} differs from the reference interpreter's")
-
-    def _report(self, rule: str, detail: str) -> None:
-        self._history.report_shared(rule, self._height, detail)
+        self._check_reference(system, "W6")
 
     def _has_window_passed(self, segment: int) -> bool:
         parameters, start = self._history.genesis.parameters, self._secured.assertions[segment].block
@@ -105,18 +84,7 @@ class FinalityChecker(LogObserver):
         if count and progress.final_root != (applied[-1].root if applied else compute_state_root(executed[0].before)):
             self._report("I28", f"the final root is not that of the true state after {count} steps")
         exports = [each.export for each in applied if each.export is not None]
-        outbox = (
-            decode(bytes(system[key]), CrossRollupMessage, key) for key in system if key.startswith(OUTBOX_PREFIX)
-        )
-        waiting = [each.id for each in outbox if each.source == OPTIMISTIC_ROLLUP]
-        waiting += [each.id for each in engine.pending if each.message and each.message.source == OPTIMISTIC_ROLLUP]
-        if sorted(waiting + self._delivered) != sorted(
-            each.id for each in exports if each.destination != L1_DESTINATION
-        ):
-            self._report("I28", "the released messages are not those of the true results that are final")
-        withdrawn = sum(each.amount for each in exports if each.destination == L1_DESTINATION)
-        if system.get(make_withdrawn_key(PAYEE), 0) != withdrawn:
-            self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
+        self._check_released(engine, system, exports, PAYEE)
         owed = self._sum_true_balances()
         for each in executed[count:]:
             if isinstance(each.result, Applied) and (export := each.result.export) is not None:

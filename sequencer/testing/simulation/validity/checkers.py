@@ -7,20 +7,14 @@ from collections.abc import Callable, Sequence
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.staking.ledger import read_stake
-from sequencer.protocol.codec import decode
-from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_withdrawn_key
-from sequencer.protocol.items.cross_rollup import CrossRollupMessage
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.items.steps import L1_DESTINATION
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
-from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import make_void_key, read_progress
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.checkers.secured import SecuredChecker
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
 from sequencer.testing.simulation.validity.clients import PAYEE, find_engines
 from sequencer_spec.types.steps import Applied, Void
@@ -29,7 +23,7 @@ PROVEN_WITHIN_MS = 25_000
 """At the end of a run, no segment is this old unless no executor can serve a prover."""
 
 
-class ValidityChecker(LogObserver):
+class ValidityChecker(SecuredChecker):
     """Compares the validators' state with what the rollups' VM has done in the reference interpreter (I28, I29)."""
 
     def __init__(
@@ -39,53 +33,22 @@ class ValidityChecker(LogObserver):
         reference: ReferenceInterpreter,
         executors: Sequence[Executor],
     ) -> None:
-        super().__init__(history, check)
-        self._reference = reference
+        super().__init__(history, check, reference, SEAT_COUNTS)
         self.executors = [node for node in executors if node.identity.rollup in SEAT_COUNTS]
-        self._delivered: list[Digest] = []
-        self._time_ms = self._checked_height = 0
-        self.counts: Counter[str] = Counter()
 
-    def on_block(self, block: ExecutedBlock) -> None:
-        self._time_ms = block.header.time_ms
-        messages = (self._ordered.get(decision.item_id) for decision in block.decisions)
-        self._delivered += [
-            each.id for each in messages if isinstance(each, CrossRollupMessage) and each.source in SEAT_COUNTS
-        ]
-
-    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
-        super().on_executed(node, block)
-        if node.replica is not None and self._checked_height < self._height == node.replica.engine.height:
-            self._checked_height = self._height
-            self._check(node.replica.engine)
-
-    def _report(self, rule: str, detail: str) -> None:
-        self._history.report_shared(rule, self._height, detail)
-
-    def _check(self, engine: ExecutionEngine) -> None:
-        system, exports = dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()), []
+    def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
+        exports = []
         for rollup in SEAT_COUNTS:
             final = [each.result for each in self._reference.executed[rollup]][
                 : read_validity(system.get, rollup).proven_steps
             ]
             exports += [each.export for each in final if isinstance(each, Applied) and each.export is not None]
             self._check_voids(system, rollup, [each.item_id for each in final if isinstance(each, Void)])
-        waiting = [
-            decode(bytes(system[key]), CrossRollupMessage, key) for key in system if key.startswith(OUTBOX_PREFIX)
-        ]
-        waiting += [each.message for each in engine.pending if each.message is not None]
-        released = [*self._delivered, *(each.id for each in waiting if each.source in SEAT_COUNTS)]
-        if sorted(released) != sorted(each.id for each in exports if each.destination != L1_DESTINATION):
-            self._report("I28", "the released messages are not those of the true results that are proven")
-        withdrawn = sum(each.amount for each in exports if each.destination == L1_DESTINATION)
-        if system.get(make_withdrawn_key(PAYEE), 0) != withdrawn:
-            self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are proven")
+        self._check_released(engine, system, exports, PAYEE)
         for node in self.executors:
             if not node.forges and read_stake(system.get, node.identity.signer.public_key).is_slashed:
                 self._report("I29", f"the honest executor {node.index} was slashed")
-        if system != (expected := self._reference.system_state):
-            key = min(key for key in system | expected if system.get(key) != expected.get(key))
-            self._report("Z6", f"the system key {key} differs from the reference interpreter's")
+        self._check_reference(system, "Z6")
 
     def _check_voids(self, system: dict[str, StateValue], rollup: RollupId, item_ids: list[Digest]) -> None:
         is_marked = all(make_void_key(rollup, each) in system for each in item_ids)

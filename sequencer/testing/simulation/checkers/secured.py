@@ -1,0 +1,80 @@
+"""The checks that optimistic and validity rollups share (I28)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Container, Mapping, Sequence
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.codec import decode
+from sequencer.protocol.items.assets import OUTBOX_PREFIX, make_withdrawn_key
+from sequencer.protocol.items.cross_rollup import CrossRollupMessage
+from sequencer.protocol.items.item import CheckedItem
+from sequencer.protocol.items.steps import L1_DESTINATION
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.checkers.log import LogObserver
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.runtime.node import SimulatedNode
+from sequencer_spec.types import cross_rollup as specified
+
+
+class SecuredChecker(LogObserver):
+    """Checks the system state once per height. The reference interpreter must apply each block first."""
+
+    def __init__(
+        self,
+        history: RunHistory,
+        check: Callable[[bytes], CheckedItem],
+        reference: ReferenceInterpreter,
+        rollups: Container[RollupId],
+    ) -> None:
+        super().__init__(history, check)
+        self._reference, self._rollups = reference, rollups
+        self._delivered: list[Digest] = []
+        """The ids of the rollups' messages that have been delivered."""
+        self._time_ms = self._checked_height = 0
+        self.counts: Counter[str] = Counter()
+
+    def on_block(self, block: ExecutedBlock) -> None:
+        self._time_ms = block.header.time_ms
+        for decision in block.decisions:
+            message = self._ordered.get(decision.item_id)
+            if isinstance(message, CrossRollupMessage) and message.source in self._rollups:
+                self._delivered.append(message.id)
+
+    def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
+        super().on_executed(node, block)
+        if node.replica is not None and self._checked_height < self._height == node.replica.engine.height:
+            self._checked_height, engine = self._height, node.replica.engine
+            self._check_state(engine, dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()))
+
+    def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
+        raise NotImplementedError
+
+    def _report(self, rule: str, detail: str) -> None:
+        self._history.report_shared(rule, self._height, detail)
+
+    def _check_released(
+        self,
+        engine: ExecutionEngine,
+        system: Mapping[str, StateValue],
+        exports: Sequence[specified.CrossRollupMessage],
+        payee: bytes,
+    ) -> None:
+        """Check that exactly the true `exports` of the final steps have left. All withdrawals go to `payee`."""
+        keys = (key for key in system if key.startswith(OUTBOX_PREFIX))
+        waiting = [decode(bytes(system[key]), CrossRollupMessage, key) for key in keys]
+        waiting += [each.message for each in engine.pending if each.message is not None]
+        released = [*self._delivered, *(each.id for each in waiting if each.source in self._rollups)]
+        if sorted(released) != sorted(each.id for each in exports if each.destination != L1_DESTINATION):
+            self._report("I28", "the released messages are not those of the true results that are final")
+        withdrawn = sum(each.amount for each in exports if each.destination == L1_DESTINATION)
+        if system.get(make_withdrawn_key(payee), 0) != withdrawn:
+            self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
+
+    def _check_reference(self, system: dict[str, StateValue], rule: str) -> None:
+        if system != (expected := self._reference.system_state):
+            key = min(key for key in system | expected if system.get(key) != expected.get(key))
+            self._report(rule, f"the system key {key} differs from the reference interpreter's")
