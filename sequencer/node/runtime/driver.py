@@ -13,15 +13,14 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import zip_longest
 from typing import Protocol, TypeAlias, TypeVar
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram
 
-from sequencer.node.http.cpu_budget import Stopwatch, charge_cpu
 from sequencer.node.peers.event_queue import EventQueue
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
+from sequencer.node.runtime.item_checker import ItemChecker
 from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import Membership
@@ -58,7 +57,6 @@ from sequencer.protocol.host.effects import (
 from sequencer.protocol.host.events import (
     Continued,
     Event,
-    ItemsChecked,
     ItemsSubmitted,
     RollupStateFetched,
     SnapshotInstalled,
@@ -67,7 +65,6 @@ from sequencer.protocol.host.events import (
 from sequencer.protocol.host.execution_api import ExecutionCall
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.items.attestation import ExecutorVote
-from sequencer.protocol.items.item import CheckedItem, check_item
 from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.state.state_tree import StateTree
@@ -75,8 +72,6 @@ from sequencer.protocol.state.state_tree import StateTree
 MAX_TURN_EVENTS = 64
 MAX_TURN_MS = 10
 """After this time, a turn starts no further event and yields to other tasks."""
-CHECK_SLICE_SECONDS = 0.003
-"""After this time, a slice checks no further item."""
 ADMISSION_SLICE_INTERVAL = 4
 """New transactions go first in one of this many slices, so that peers' batches cannot shut out this node's clients."""
 LOAD_THREADS = 1
@@ -86,8 +81,6 @@ _ROUNDING_SECONDS = 0.000_5
 """Added to deadlines so that the clock, truncated to milliseconds, has reached the timer."""
 
 LoadEffect: TypeAlias = LoadBlocks | LoadBatches | LoadEpochChanges | LoadSnapshot | LoadSnapshotChunk
-_CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
-"""Requested checks, each with its results so far."""
 _T = TypeVar("_T")
 
 
@@ -162,18 +155,13 @@ class Driver:
         self._core = core
         self._store = store
         self._sink = sink
-        self._get_rules = get_rules
-        self._verifier = verifier
+        self._checker = ItemChecker(get_rules, verifier, self._handle)
         self._get_time_ns = get_time_ns
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
-        self._check_seconds: dict[int, float] = {}
-        """The CPU time spent on each item of the pending submissions, by `id` because clients may send equal bytes."""
         self._last_request = 0
         self._pending_bytes = 0
         self._is_executing = False
-        self._batch_checks: _CheckQueue = deque()
-        self._admission_checks: _CheckQueue = deque()
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
         self._snapshots: deque[SaveSnapshot] = deque(maxlen=1)
         """The snapshot to save next. A newer one replaces it if the disk falls behind."""
@@ -212,7 +200,7 @@ class Driver:
 
     @property
     def _has_bulk_work(self) -> bool:
-        return bool(self._is_executing or self._batch_checks or self._admission_checks)
+        return self._is_executing or self._checker.has_work
 
     def _get_deadline(self) -> float:
         timer = self._core.get_timer()
@@ -242,44 +230,16 @@ class Driver:
     def _run_slice(self) -> None:
         """Do some bulk work, preferring the work that is closest to completion."""
         self.counters["slices"] += 1
-        if self._admission_checks and self.counters["slices"] % ADMISSION_SLICE_INTERVAL == 0:
-            self._check(self._admission_checks)
+        if self._checker.has_admission_work and self.counters["slices"] % ADMISSION_SLICE_INTERVAL == 0:
+            self._checker.run_admission_slice()
         elif self._is_executing:
             self._is_executing = False
-            self._dispatch(self._core.handle(Continued(), self._read_clocks()))
+            self._handle(Continued())
         else:
-            self._check(self._batch_checks or self._admission_checks)
-            self._batch_checks.rotate(-1)  # Batches take turns, so that a slow one cannot hold up the rest (O9).
+            self._checker.run_slice()
 
-    def _check(self, queue: _CheckQueue) -> None:
-        """Decode items and verify their signatures for one slice, and report the checks that are complete."""
-        deadline = time.perf_counter() + CHECK_SLICE_SECONDS
-        while queue:
-            check, results = queue[0]
-            if len(results) < len(check.items):
-                results.append(self._check_item(check.items[len(results)]))
-            else:
-                queue.popleft()
-                self._dispatch(self._core.handle(ItemsChecked(check.request, tuple(results)), self._read_clocks()))
-            if time.perf_counter() >= deadline:
-                return
-
-    def _check_item(self, item: bytes) -> CheckedItem:
-        if id(item) not in self._check_seconds:
-            return check_item(item, self._get_rules(), self._verifier)
-        stopwatch = Stopwatch()
-        result = check_item(item, self._get_rules(), self._verifier)
-        self._check_seconds[id(item)] += stopwatch.read()
-        return result
-
-    def _charge_unpaid(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
-        """Charge the RPC client for the checks of items that may pay no fee, or whose results it abandoned."""
-        seconds = 0.0
-        for item, result in zip_longest(items, results):
-            cost = self._check_seconds.pop(id(item), 0.0)
-            if result is None or result.rejection is not None or result.is_known or result.is_unpaid:
-                seconds += cost
-        charge_cpu(seconds)
+    def _handle(self, event: Event) -> None:
+        self._dispatch(self._core.handle(event, self._read_clocks()))
 
     def _dispatch(self, effects: Sequence[Effect]) -> None:
         """Start effects that do not depend on the disk, and submit the others to the group commit."""
@@ -289,7 +249,7 @@ class Driver:
                 case Continue():
                     self._is_executing = True
                 case CheckItems():
-                    (self._batch_checks if effect.is_batch else self._admission_checks).append((effect, []))
+                    self._checker.add(effect)
                 case _:
                     outgoing.append(effect)
         self.group_commit.submit(outgoing)
@@ -379,7 +339,7 @@ class Driver:
         size = sum(map(len, items))
         self._pending[request] = done
         self._pending_bytes += size
-        self._check_seconds.update(dict.fromkeys(map(id, items), 0.0))
+        self._checker.start_metering(items)
         try:
             self.event_queue.put_nowait(ItemsSubmitted(request, tuple(items)))
             await done.wait()
@@ -387,7 +347,7 @@ class Driver:
         finally:
             del self._pending[request]
             self._pending_bytes -= size
-            self._charge_unpaid(items, self._results.pop(request, ()))
+            self._checker.charge_unpaid(items, self._results.pop(request, ()))
 
     def _respond(self, request: int, submissions: tuple[SubmissionResult, ...]) -> None:
         if request not in self._pending:
