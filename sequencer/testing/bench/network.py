@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 import os
 import secrets
 import statistics
@@ -9,17 +10,19 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 from functools import cache
 from pathlib import Path
 from typing import NoReturn
 
 import psutil
 import trio
+from prometheus_client.parser import text_string_to_metric_families
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.host.peer_messages import Channel
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Endpoint
@@ -33,6 +36,7 @@ from sequencer.testing.devnet.process import NodeProcess, fork_node, require_run
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.load.generator import FINAL_SECONDS, LoadGenerator, Phase, ProgressCallback
 from sequencer.testing.load.tracker import LoadReport
+from sequencer.testing.rpc import send
 
 DEFAULT_ACCOUNTS = 10_000
 ACCEPT_SECONDS = 2.0
@@ -40,6 +44,20 @@ ACCEPT_SECONDS = 2.0
 SAMPLE_SECONDS = 0.25
 VERIFICATIONS_PER_SAMPLE = 12
 BARE_TRANSACTIONS_PER_SAMPLE = 6
+
+
+@dataclass(frozen=True, slots=True)
+class Activity:
+    """What the first validator has done during a period."""
+
+    seconds: float
+    blocks: float
+    messages: float
+    """Messages received from other validators."""
+    syncs: float
+
+    def __sub__(self, earlier: Activity) -> Activity:
+        return Activity(*map(operator.sub, astuple(self), astuple(earlier)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +75,7 @@ class BenchReport:
     """The CPU time per transaction of the EVM without a node, if the workload consists of Ethereum transactions."""
     executed_per_s: float | None = None
     """For plain wrappers, whose commit only publishes: the transactions in blocks, over the time until the last."""
+    activity: Activity | None = None
 
     @property
     def verify_us(self) -> float:
@@ -81,6 +100,11 @@ class BenchReport:
             "client_cpu_us_per_tx": round(1e6 * self.client_cpu_seconds / final, 1) if final else None,
             "rss_mb": self.rss_mb,
         }
+        if self.activity is not None and (blocks := self.activity.blocks):
+            result["blocks_per_s"] = round(blocks / self.activity.seconds, 1)
+            result["cpu_v_per_block"] = round(1e6 * self.cpu_seconds / blocks / self.verify_us, 1)
+            result["messages_per_block"] = round(self.activity.messages / blocks, 1)
+            result["syncs_per_block"] = round(self.activity.syncs / blocks, 1)
         if self.executed_per_s is not None:
             result["executed_per_s"] = self.executed_per_s
         if self.bare_vm_us is not None and self.cpu_seconds:
@@ -117,6 +141,15 @@ class BenchNetwork:
         """Return the resident memory of the largest validator."""
         return round(max(int(process.memory_info().rss) for process in self._get_processes()) / 1e6, 1)
 
+    def read_activity(self) -> Activity:
+        """Return the first validator's totals since it started, with the time of the monotonic clock."""
+        text = send(f"{self.nodes[0].rpc}/metrics", "", FINAL_SECONDS, method="GET")[1].decode()
+        samples = (sample for family in text_string_to_metric_families(text) for sample in family.samples)
+        values = {sample.labels.get("event", sample.name): sample.value for sample in samples}
+        messages = sum(values.get(f"{channel.value}_received", 0) for channel in Channel)
+        blocks, syncs = values["sequencer_executed_height"], values["sequencer_store_syncs_total"]
+        return Activity(time.monotonic(), blocks, messages, syncs)
+
     def _get_processes(self) -> list[psutil.Process]:
         require_running(self.nodes)
         return [psutil.Process(node.pid) for node in self.nodes]
@@ -136,13 +169,15 @@ class BenchNetwork:
         async with Client([node.rpc for node in self.nodes], self.genesis) as client, trio.open_nursery() as nursery:
             counts = [await self._count_executed(index) for index in range(len(self.executors))]
             nursery.start_soon(sample)
+            activity = self.read_activity()
             cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
             reports = await self.generator.run(client, phases, on_second)
             cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
+            activity = self.read_activity() - activity
             nursery.cancel_scope.cancel()
         executed_per_s = await self._wait_for_execution(counts[0], reports) if len(counts) == 1 else None
         bare_vm_us = self.bare_vm.pop_us_per_transaction() if self.bare_vm else None
-        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us, executed_per_s)
+        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us, executed_per_s, activity)
 
     async def _count_executed(self, index: int) -> int:
         call = {"to": TOKEN_ADDRESS, "input": encode_call("balanceOf(address)", SINK)}

@@ -17,7 +17,7 @@ from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.bare_vm import BLOCK_TRANSACTIONS, BareVm
 from sequencer.testing.bench.chart import HEIGHT, WIDTH, draw_chart
-from sequencer.testing.bench.network import BenchReport
+from sequencer.testing.bench.network import Activity, BenchReport
 from sequencer.testing.bench.sweep import find_peak, run_sweep
 from sequencer.testing.bench.workloads import MAX_ACCOUNTS, WORKLOADS, BenchTraffic
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -102,6 +102,13 @@ def test_sweep_ends_without_a_peak_when_transactions_are_lost() -> None:
 def test_cost_is_cpu_time_per_final_transaction() -> None:
     result = BenchReport([LoadReport(9_000, 1, sent=9_000, final=5_000)], 1, 0, [40, 60], 100).to_json()
     assert (result["cpu_us_per_tx"], result["cpu_v_per_tx"]) == (200, 4)
+
+
+def test_cost_per_block_covers_only_the_blocks_of_the_run() -> None:
+    activity = Activity(12, 130, 1_900, 700) - Activity(10, 30, 400, 300)
+    result = BenchReport([LoadReport(5, 1)], 1, 0, [50], 100, activity=activity).to_json()
+    names = ("blocks_per_s", "cpu_v_per_block", "messages_per_block", "syncs_per_block")
+    assert [result[name] for name in names] == [50, 200, 15, 4]
 
 
 def test_bare_vm_ratio_compares_transactions_per_cpu_second() -> None:
