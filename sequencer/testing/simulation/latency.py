@@ -7,28 +7,20 @@ half the round-trip time between two cloud regions. `sequencer simulate --latenc
 
 from __future__ import annotations
 
-import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 from statistics import mean, median, quantiles
 
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock, Proposal
-from sequencer.protocol.chain.genesis import Genesis, GenesisValidator, ItemRules, Rollup, RollupKind
-from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.peer_messages import PeerMessage, encode_message
 from sequencer.protocol.host.recovery import VoteRecord
-from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.protocol.primitives import Digest
-from sequencer.protocol.private_keys import PrivateKeys
-from sequencer.replica.config import ReplicaConfig
-from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
-from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.testing.simulation.fault_free import FaultFreeNetwork
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
-from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
 REGIONS = (
@@ -71,13 +63,10 @@ def get_delay_us(source: int, target: int) -> int:
     return round_trip_ms * 1_000 // 2
 
 
-GENESIS_TIME_MS = 1_700_000_000_000
-FOREVER = 2**40
 WARM_UP_US = 3 * SECOND
 """The initial period, in which connections open and nothing is measured."""
 DRAIN_US = 5 * SECOND
 """The final period, in which the last batches become final."""
-INITIAL_BALANCE = 10**9
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,45 +201,27 @@ class _LatencyRun:
 
     def __init__(self, options: LatencyOptions) -> None:
         self.options = options
-        self._rng = random.Random(f"{options.seed}/latency")
         self._scheduler = Scheduler()
         self._end_us = WARM_UP_US + options.seconds * SECOND
         self._recorder = LatencyRecorder(self._scheduler, options.validators)
-        scheme = SimulatedScheme()
-        self._payers = [scheme.make_signer(f"account{index}") for index in range(options.validators)]
-        self._genesis = _make_genesis(options, scheme, self._payers)
         self._sent_bytes = [0] * options.validators
         self._last_encoded: tuple[PeerMessage | None, int] = (None, 0)
-        self._checked: dict[bytes, CheckedItem] = {}
-        self._verifier = scheme.make_verifier()
-        network = SimulatedNetwork(
-            self._scheduler, f"{options.seed}/network", options.validators, DelayProfile(0, 0, 0)
-        )
-        network.intercept = self._intercept
-        self._network = network
-        self._nodes = self._make_nodes(scheme)
-
-    def _make_nodes(self, scheme: SimulatedScheme) -> list[SimulatedNode]:
-        seed, base_ms = f"{self.options.seed}/nodes", self._genesis.time_ms
-        environment = Environment(
-            self._scheduler, seed, self._network, self._recorder, lambda *_: None, base_ms, self._check_item
-        )
-        nodes = []
-        for index, validator in enumerate(self._genesis.validators):
-            signer = scheme.make_signer(validator.name)
-            is_optimistic = self.options.is_optimistic
-            config = ReplicaConfig(self._genesis, (PrivateKeys(signer),), self._verifier, is_optimistic=is_optimistic)
-            nodes.append(SimulatedNode(environment, config, index, 0))
-            nodes[-1].sync_us = (0, 0)
-        return nodes
 
     def run(self) -> None:
         """Run the warm-up, measurement and drain periods."""
-        for node in self._nodes:
-            node.boot()
-        self._network.attach(list(self._nodes))
-        for index in range(self.options.validators):
-            self._scheduler.call_at(SECOND + self._draw_interval(), self._submit, index, 0)
+        options = self.options
+        network = FaultFreeNetwork(
+            self._scheduler,
+            options.validators,
+            options.make_parameters(),
+            self._recorder,
+            options.seed,
+            options.is_optimistic,
+        )
+        for node in network.nodes:
+            node.sync_us = (0, 0)
+        network.start(self._intercept)
+        network.schedule_load(SECOND, self._end_us, options.interval_us)
         self._scheduler.run_until(self._end_us + DRAIN_US)
 
     def make_result(self) -> LatencyResult:
@@ -270,45 +241,6 @@ class _LatencyRun:
                 self._last_encoded = (message, len(encode_message(message)))
             self._sent_bytes[source] += self._last_encoded[1]
         return get_delay_us(source, target) if self.options.delay_ms is None else self.options.delay_ms * MILLISECOND
-
-    def _submit(self, index: int, sequence: int) -> None:
-        """Submit a client's transfer and schedule its next one."""
-        if self._scheduler.now_us >= self._end_us:
-            return
-        payer = self._payers[index]
-        transfer = Operation("transfer", ("USD", payer.public_key, 1))
-        leg = Leg(1, payer.public_key, (), (transfer,), None)
-        bundle = Bundle(self._genesis.chain_id, payer.public_key, 0, sequence, 0, FOREVER, 0, (), (leg,))
-        signed = SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
-        self._nodes[index].submit(sequence + 1, (signed.item_bytes,))
-        self._scheduler.call_after(self._draw_interval(), self._submit, index, sequence + 1)
-
-    def _draw_interval(self) -> int:
-        return int(self._rng.expovariate(1.0) * self.options.interval_us) + MILLISECOND
-
-    def _check_item(self, item: bytes, rules: ItemRules) -> CheckedItem:
-        checked = self._checked.get(item)
-        if checked is None:
-            checked = self._checked[item] = check_item(item, rules, self._verifier)
-        return checked
-
-
-def _make_genesis(options: LatencyOptions, scheme: SimulatedScheme, payers: Sequence[SimulatedSigner]) -> Genesis:
-    host = "simulated"
-    validators = tuple(
-        GenesisValidator(f"val{index}", scheme.make_signer(f"val{index}").public_key, 1, host, host, host)
-        for index in range(options.validators)
-    )
-    state = tuple(sorted((f"balance/USD/{payer.public_key.hex()}", INITIAL_BALANCE) for payer in payers))
-    return Genesis(
-        name=f"latency {options.seed}",
-        time_ms=GENESIS_TIME_MS,
-        scheme=SCHEME,
-        validators=validators,
-        rollups=(Rollup(1, "alpha", "transfer", RollupKind.EMBEDDED, state),),
-        fee_balances=tuple(sorted((payer.public_key, INITIAL_BALANCE) for payer in payers)),
-        parameters=options.make_parameters(),
-    )
 
 
 def _get_percentile(values: Sequence[int], percent: int) -> float:

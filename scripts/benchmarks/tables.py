@@ -1,0 +1,23 @@
+"""Format measurements as Markdown tables."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
+
+Row: TypeAlias = Mapping[str, object]
+"""The cells of one row by the titles of their columns. None leaves a cell empty."""
+
+
+def format_table(rows: Sequence[Row]) -> str:
+    """Return a table with the columns of the first row. Numbers are rounded and aligned to the right."""
+    rule = "|" + "".join("---|" if isinstance(cell, str) else "--:|" for cell in rows[0].values())
+    lines = [list(rows[0]), *([_format_cell(row.get(title)) for title in rows[0]] for row in rows)]
+    header, *body = (f"| {' | '.join(cells)} |" for cells in lines)
+    return "\n".join([header, rule, *body])
+
+
+def _format_cell(cell: object) -> str:
+    if isinstance(cell, int | float):
+        return f"{cell:,.0f}" if abs(cell) >= 20 else f"{round(cell, 1 if abs(cell) >= 1 else 2):g}"
+    return "" if cell is None else str(cell)
