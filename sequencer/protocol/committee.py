@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Annotated, Protocol, TypeAlias
+from typing import Annotated, Protocol, TypeAlias, TypeVar
 
 from msgspec import Meta
 
@@ -21,6 +21,7 @@ from sequencer.protocol.primitives import Address, Digest, Epoch, PublicKey, Val
 SCHEDULE_SLOTS_PER_VALIDATOR = 16
 """The leader schedule repeats after this many views per validator."""
 
+T = TypeVar("T")
 
 PeerId: TypeAlias = Annotated[str, Meta(max_length=128)]
 OptionalL1Address: TypeAlias = Annotated[bytes, Meta(max_length=20)]
@@ -79,23 +80,32 @@ class Committee:
 
     def get_power(self, signers: Iterable[ValidatorIndex]) -> int:
         """Return the combined power of `signers`, which must be distinct."""
-        return sum(map(self._powers.__getitem__, signers))
+        return sum(map(self.powers.__getitem__, signers))
 
     def is_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
-        """Return whether the distinct `signers` have a power of at least W - F (G1).
+        """Return whether the distinct `signers` have a power of at least W - F (G1)."""
+        return self.is_quorum_power(self.get_power(signers))
+
+    def is_quorum_power(self, power: int) -> bool:
+        """Return whether `power` is at least W - F (G1).
 
         Any two quorums share an honest validator. The familiar 2F + 1 guarantees that only if W = 3F + 1.
         """
         # mutant: quorum_2f_plus_1
-        return self.get_power(signers) >= self.total_power - self.fault_power
+        return power >= self.total_power - self.fault_power
 
     def is_weak_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
         """Return whether the distinct `signers` have a power above F, so that at least one is honest (G1)."""
+        return self.is_weak_quorum_power(self.get_power(signers))
+
+    def is_weak_quorum_power(self, power: int) -> bool:
+        """Return whether `power` is above F (G1)."""
         # mutant: weak_quorum_of_one
-        return self.get_power(signers) >= self.fault_power + 1
+        return power >= self.fault_power + 1
 
     @cached_property
-    def _powers(self) -> tuple[int, ...]:
+    def powers(self) -> tuple[int, ...]:
+        """The power of each validator, by index."""
         return tuple(validator.power for validator in self.validators)
 
     @cached_property
@@ -148,6 +158,36 @@ class Committee:
         raise LocalError(f"no validator is called {name!r}")
 
 
+class Tally(dict[ValidatorIndex, T]):
+    """One value, such as a vote, per validator, with the combined power of these validators.
+
+    Adding up the powers anew for each of n votes would take quadratic time. Change it only with `add` and `remove`.
+    """
+
+    __slots__ = ("_committee", "power")
+
+    def __init__(self, committee: Committee) -> None:
+        self._committee = committee
+        self.power = 0
+
+    def add(self, validator: ValidatorIndex, value: T) -> None:
+        """Store the value, unless the validator already has one."""
+        if validator not in self:
+            self[validator] = value
+            self.power += self._committee.powers[validator]
+
+    def remove(self, validator: ValidatorIndex) -> None:
+        """Discard the validator's value, which must exist."""
+        del self[validator]
+        self.power -= self._committee.powers[validator]
+
+    def is_quorum(self) -> bool:
+        return self._committee.is_quorum_power(self.power)
+
+    def is_weak_quorum(self) -> bool:
+        return self._committee.is_weak_quorum_power(self.power)
+
+
 class CommitteeSource(Protocol):
     """Knows the committees of some epochs."""
 
@@ -165,11 +205,11 @@ def _compute_longest_faulty_run(committee: Committee) -> int:
     schedule = committee.schedule
     longest = 1
     for start in range(len(schedule)):
-        leaders: set[ValidatorIndex] = set()
+        leaders: Tally[None] = Tally(committee)
         run = 0
         for step in range(len(schedule)):
-            leaders.add(schedule[(start + step) % len(schedule)])
-            if committee.get_power(leaders) > committee.fault_power:
+            leaders.add(schedule[(start + step) % len(schedule)], None)
+            if leaders.power > committee.fault_power:
                 break
             run += 1
         longest = max(longest, run)

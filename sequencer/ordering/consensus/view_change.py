@@ -31,7 +31,8 @@ class ViewChange:
         """Store a peer's vote unverified and try to form a certificate. Return whether action may follow (C1)."""
         record = self._state.get_record(vote.view)
         inspect_vote(self._state, record, peer, vote)
-        if record.get_certificate(vote.kind) is not None or not record.add_vote(peer, vote, is_verified=False):
+        is_certified = record.get_certificate(vote.kind) is not None
+        if is_certified or not record.add_vote(peer, vote, self._state.committee, is_verified=False):
             self._state.counters.votes_redundant += 1
             return False
         has_progress = self._try_certify(record, vote.kind, vote.digest, now)
@@ -64,7 +65,7 @@ class ViewChange:
 
     def _count_own(self, record: ViewRecord, vote: Vote, now: Instant) -> None:
         assert self._state.own_index is not None  # Only validators sign.
-        record.add_vote(self._state.own_index, vote, is_verified=True)
+        record.add_vote(self._state.own_index, vote, self._state.committee, is_verified=True)
         self._state.history.add_votes(vote.view, vote.kind, (self._state.own_index,))
         self._try_certify(record, vote.kind, vote.digest, now)
 

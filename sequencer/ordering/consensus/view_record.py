@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.committee import Committee
+from sequencer.protocol.committee import Committee, Tally
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import Digest, Signature, ValidatorIndex, View
@@ -46,7 +46,7 @@ class ViewRecord:
     """An overdue lane that the proposal fails to advance (V8)."""
     late_lanes: set[ValidatorIndex] = field(default_factory=set)
     """Lanes whose missing batches delayed the vote long enough to earn a penalty (L8)."""
-    _votes: dict[tuple[VoteKind, Digest], dict[ValidatorIndex, _StoredVote]] = field(default_factory=dict)
+    _votes: dict[tuple[VoteKind, Digest], Tally[_StoredVote]] = field(default_factory=dict)
 
     def mark_seen(self, now_ms: int) -> None:
         """Record the block's first arrival, so that a deliberately late proposal cannot understate latency (T6)."""
@@ -71,17 +71,19 @@ class ViewRecord:
         held = self.certificates.get(certificate.kind)
         return held is not None and held.digest == certificate.digest
 
-    def add_vote(self, signer: ValidatorIndex, vote: Vote, is_verified: bool) -> bool:
+    def add_vote(self, signer: ValidatorIndex, vote: Vote, committee: Committee, is_verified: bool) -> bool:
         """Store a vote. Return False if it is a duplicate or exceeds the signer's limit."""
         digests = [digest for (kind, digest), others in self._votes.items() if kind is vote.kind and signer in others]
         if vote.digest in digests or len(digests) >= MAX_DIGESTS_PER_SIGNER:
             return False
-        self._votes.setdefault((vote.kind, vote.digest), {})[signer] = _StoredVote(vote.signature, is_verified)
+        if (key := (vote.kind, vote.digest)) not in self._votes:
+            self._votes[key] = Tally(committee)
+        self._votes[key].add(signer, _StoredVote(vote.signature, is_verified))
         return True
 
     def has_vote(self, signer: ValidatorIndex, kind: VoteKind, digest: Digest) -> bool:
         """Return whether the vote is stored, verified or not."""
-        return signer in self._votes.get((kind, digest), {})
+        return signer in self._votes.get((kind, digest), ())
 
     def find_conflicts(
         self, signer: ValidatorIndex, kind: VoteKind, digest: Digest
@@ -115,15 +117,15 @@ class ViewRecord:
         verifier: Verifier,
     ) -> bool:
         """Return whether the vote is stored and has a valid signature. An invalid vote is discarded."""
-        stored = self._votes.get((kind, digest), {}).get(signer)
-        if stored is None:
+        if not self.has_vote(signer, kind, digest):
             return False
+        stored = self._votes[kind, digest][signer]
         if not stored.is_verified:
             key = committee.validators[signer].public_key
             message = compute_signing_bytes(chain_id, committee.epoch, SignatureKind(kind), self.view, digest)
             stored.is_verified = verifier(key, message, stored.signature)
         if not stored.is_verified:
-            del self._votes[(kind, digest)][signer]
+            self._votes[kind, digest].remove(signer)
         return stored.is_verified
 
     def assemble_certificate(
@@ -133,8 +135,8 @@ class ViewRecord:
 
         Return the certificate, or None without a valid quorum, and the signers of the invalid votes.
         """
-        votes = self._votes.get((kind, digest), {})
-        if not committee.is_quorum(votes):
+        votes = self._votes.get((kind, digest))
+        if votes is None or not votes.is_quorum():
             return None, ()
         message = compute_signing_bytes(chain_id, committee.epoch, SignatureKind(kind), self.view, digest)
         invalid_signers = []
@@ -146,8 +148,8 @@ class ViewRecord:
                 if not stored.is_verified:
                     invalid_signers.append(signer)
         for signer in invalid_signers:
-            del votes[signer]
-        if not committee.is_quorum(votes):
+            votes.remove(signer)
+        if not votes.is_quorum():
             return None, tuple(invalid_signers)
         signers = tuple(sorted(votes))
         signatures = tuple(votes[signer].signature for signer in signers)

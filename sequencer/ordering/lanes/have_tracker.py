@@ -3,111 +3,154 @@
 A HAVE for a tip states that the peer holds that batch and its unfinalized ancestors. A tip is supported if a quorum has
 announced it, so a leader can safely propose it. It is weakly held if a weak quorum of peers has announced it. A correct
 peer then holds the data, and this validator may vote without it.
+
+With n validators, each batch is announced n times. Recording an announcement therefore takes constant time, and
+consensus is told only about the few that complete a quorum or a weak quorum.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from sequencer.ordering.lanes.lane import Lane
-from sequencer.protocol.committee import Committee
-from sequencer.protocol.primitives import Digest, Position, Tip, ValidatorIndex
+from sequencer.protocol.committee import Committee, Tally
+from sequencer.protocol.primitives import Position, Tip, ValidatorIndex
 
 MAX_HAVES_PER_PEER = 4
 """Several recent tips are stored per peer, because a proposal may name a tip older than the latest HAVE."""
 
 
+@dataclass(slots=True)
+class _Progress:
+    """The highest position that validators with enough power have reached, or else the finalized position."""
+
+    is_enough: Callable[[int], bool]
+    position: Position
+    ahead: set[ValidatorIndex]
+    """The validators that have reached a higher position. Their power is not enough."""
+    ahead_power: int
+
+
 class HaveTracker:
     """Each peer's most recently announced tips of one lane."""
 
-    def __init__(self, committee: Committee) -> None:
+    def __init__(self, committee: Committee, lane: Lane, own_index: ValidatorIndex | None) -> None:
         self._committee = committee
-        self._tips: dict[ValidatorIndex, deque[Tip]] = {}
+        self._lane = lane
+        self._own_index = own_index
+        self._announcers: dict[Tip, Tally[int]] = {}
+        """The peers that have announced each tip, each with the serial number of its announcement."""
+        self._serial = 0
         self.holders: frozenset[ValidatorIndex] = frozenset()
         """Peers that had announced the finalized position when it became final. Delivery fetches from them (L6)."""
-        self._supported: tuple[int, Position] | None = None
-        """The cached (lane version, supported position). A new HAVE clears it."""
-        self._weakly_held: tuple[int, Tip, bool] | None = None
-        """The cached (lane version, tip, result) of `is_weakly_held`, which a pending vote calls on every event."""
+        self._version: int | None
+        """The version of the lane for which `_supported` and `_weakly_held` are valid."""
+        self._update()
 
     def record(self, peer: ValidatorIndex, tip: Tip) -> bool:
-        """Record a peer's HAVE and return whether it is new."""
-        tips = self._tips.setdefault(peer, deque(maxlen=MAX_HAVES_PER_PEER))
-        if tip in tips:
+        """Record a peer's HAVE for an unfinalized tip. Return whether this may allow a vote or a proposal."""
+        if self._version != self._lane.version:
+            self._update()
+        announcers = self._announcers.get(tip)
+        if announcers is None:
+            announcers = self._announcers[tip] = Tally(self._committee)
+        elif peer in announcers:
             return False
-        tips.append(tip)
-        self._supported = self._weakly_held = None
-        return True
+        position, digest = tip
+        is_on_chain = self._lane.is_on_chain(position, digest)
+        was_available = is_on_chain or announcers.is_weak_quorum()
+        self._serial += 1
+        announcers.add(peer, self._serial)
+        if position > self._weakly_held.position:
+            self._count_ahead(self._weakly_held, peer)
+        if is_on_chain and position > self._supported.position:
+            self._count_ahead(self._supported, peer)
+        if len(self._announcers) > MAX_HAVES_PER_PEER:
+            self._evict(peer)
+        return self._version is None or (not was_available and announcers.is_weak_quorum())
 
     @property
     def largest_size(self) -> int:
         """The largest number of tips stored for any peer."""
-        return max(map(len, self._tips.values()), default=0)
+        return max(Counter(peer for peers in self._announcers.values() for peer in peers).values(), default=0)
 
     def prune(self, position: Position) -> None:
         """Update `holders` and discard the tips at or below the newly finalized position."""
-        self.holders = frozenset(
-            peer for peer, tips in self._tips.items() if any(tip.position >= position for tip in tips)
-        )
-        for tips in self._tips.values():
-            for finalized in [tip for tip in tips if tip.position <= position]:
-                tips.remove(finalized)
-        self._supported = self._weakly_held = None
+        self.holders = self._find_announcers(tip for tip in self._announcers if tip.position >= position)
+        self._announcers = {tip: peers for tip, peers in self._announcers.items() if tip.position > position}
+        self._version = None
 
-    def get_supported_position(self, lane: Lane, own_index: ValidatorIndex | None) -> Position:
+    def get_supported_position(self) -> Position:
         """Return the highest position of the local chain that a quorum holds, or else the finalized position (L5).
 
         Only announced tips on the local chain count, because the ancestry of other tips is unknown.
         """
-        if self._supported is None or self._supported[0] != lane.version:
-            self._supported = (lane.version, self._compute_supported_position(lane, own_index))
-        return self._supported[1]
+        if self._version != self._lane.version:
+            self._update()
+        return self._supported.position
 
-    def _compute_supported_position(self, lane: Lane, own_index: ValidatorIndex | None) -> Position:
-        power = 0 if own_index is None else self._committee.get_power((own_index,))
-        quorum_power = self._committee.total_power - self._committee.fault_power
-        if power >= quorum_power:
-            return lane.top.position
-        for position, peer in sorted(self._iterate_on_chain(lane), reverse=True):
-            power += self._committee.get_power((peer,))
-            if power >= quorum_power:
-                return position
-        return lane.floor.position
+    def is_weakly_held(self, tip: Tip) -> bool:
+        """Return whether a weak quorum of peers has announced a tip that is not on the local chain (L5)."""
+        return tip in self._announcers and self._announcers[tip].is_weak_quorum()
 
-    def is_weakly_held(self, lane: Lane, position: Position, digest: Digest) -> bool:
-        """Return whether a weak quorum of peers has announced this batch or a locally held descendant (L5)."""
-        cache_key = (lane.version, Tip(position, digest))
-        if self._weakly_held is None or self._weakly_held[:2] != cache_key:
-            self._weakly_held = (*cache_key, self._compute_weakly_held(lane, position, digest))
-        return self._weakly_held[2]
-
-    def _compute_weakly_held(self, lane: Lane, position: Position, digest: Digest) -> bool:
-        is_held = lane.is_on_chain(position, digest)
-        holders = [
-            peer
-            for peer in sorted(self._tips)
-            if any(
-                tip == (position, digest) or (is_held and tip.position > position and lane.is_on_chain(*tip))
-                for tip in self._tips[peer]
-            )
-        ]
-        return self._committee.is_weak_quorum(holders)
-
-    def find_holders(self, lane: Lane, position: Position) -> frozenset[ValidatorIndex]:
+    def find_holders(self, position: Position) -> frozenset[ValidatorIndex]:
         """Return the peers that have announced the local chain up to at least `position` (V8)."""
-        return frozenset(peer for best, peer in self._iterate_on_chain(lane) if best >= position)
+        return self._find_announcers(tip for tip in self._list_on_chain() if tip.position >= position)
 
-    def is_weakly_held_above(self, lane: Lane, position: Position, own_index: ValidatorIndex | None) -> bool:
+    def is_weakly_held_above(self, position: Position) -> bool:
         """Return whether a weak quorum, counting this validator, holds any batch above `position` (P4)."""
-        holders = {peer for peer, tips in self._tips.items() if any(tip.position > position for tip in tips)}
-        if own_index is not None and lane.top.position > position:
-            holders.add(own_index)
-        return self._committee.is_weak_quorum(holders)
+        if position < self._lane.floor.position:  # This validator holds the finalized batches.
+            own = () if self._own_index is None else (self._own_index,)
+            return self._committee.is_weak_quorum(self._find_announcers(self._announcers).union(own))
+        if self._version != self._lane.version:
+            self._update()
+        return self._weakly_held.position > position
 
-    def _iterate_on_chain(self, lane: Lane) -> Iterator[tuple[Position, ValidatorIndex]]:
-        """Yield (position, peer) for each peer's highest announced tip on the local chain."""
-        for peer, tips in self._tips.items():
-            best = max((tip.position for tip in tips if lane.is_on_chain(*tip)), default=None)
-            if best is not None:
-                yield best, peer
+    def _find_announcers(self, tips: Iterable[Tip]) -> frozenset[ValidatorIndex]:
+        return frozenset[ValidatorIndex]().union(*(self._announcers[tip] for tip in tips))
+
+    def _list_on_chain(self) -> list[Tip]:
+        return [tip for tip in self._announcers if self._lane.is_on_chain(*tip)]
+
+    def _count_ahead(self, progress: _Progress, peer: ValidatorIndex) -> None:
+        if peer not in progress.ahead:
+            progress.ahead.add(peer)
+            progress.ahead_power += self._committee.powers[peer]
+            if progress.is_enough(progress.ahead_power):
+                self._version = None
+
+    def _evict(self, peer: ValidatorIndex) -> None:
+        """Discard the peer's oldest tip if it has too many."""
+        announced = sorted((peers[peer], tip) for tip, peers in self._announcers.items() if peer in peers)
+        if len(announced) <= MAX_HAVES_PER_PEER:
+            return
+        (_, oldest), *others = announced
+        self._announcers[oldest].remove(peer)
+        if not self._announcers[oldest]:
+            del self._announcers[oldest]
+        if not any(tip.position > oldest.position and self._lane.is_on_chain(*tip) for _, tip in others):
+            self._version = None  # The peer may have fallen behind a position for which it was counted.
+
+    def _update(self) -> None:
+        self._supported = self._compute_progress(self._list_on_chain(), self._committee.is_quorum_power)
+        self._weakly_held = self._compute_progress(self._announcers, self._committee.is_weak_quorum_power)
+        self._version = self._lane.version
+
+    def _compute_progress(self, tips: Iterable[Tip], is_enough: Callable[[int], bool]) -> _Progress:
+        """Count the announcers of `tips`, and this validator at the top of its chain."""
+        reached: dict[Position, set[ValidatorIndex]] = {}
+        if self._own_index is not None and self._lane.chain:
+            reached[self._lane.top.position] = {self._own_index}
+        for tip in tips:
+            reached.setdefault(tip.position, set()).update(self._announcers[tip])
+        progress = _Progress(is_enough, self._lane.floor.position, set(), 0)
+        for position in sorted(reached, reverse=True):
+            power = progress.ahead_power + self._committee.get_power(reached[position] - progress.ahead)
+            if is_enough(power):
+                progress.position = position
+                break
+            progress.ahead |= reached[position]
+            progress.ahead_power = power
+        return progress

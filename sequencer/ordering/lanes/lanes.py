@@ -80,7 +80,7 @@ class Lanes:
         self._parameters = parameters
         self._epoch = committee.epoch
         self._own_index = own_index
-        self._state = LanesState(committee, cut, has_vote_log and own_index is not None)
+        self._state = LanesState(committee, cut, own_index, has_vote_log and own_index is not None)
         self._fetcher = BatchFetcher(parameters.fetch_retry_ms, committee.epoch)
         self._reputation = LaneReputation(committee)
         self._spam = spam or make_spam_window(0, parameters, committee.size)

@@ -54,14 +54,14 @@ class LanesOutput:
 class LanesState:
     """The batches and received HAVEs of all lanes, and the pending effects."""
 
-    def __init__(self, committee: Committee, cut: Cut, has_vote_log: bool) -> None:
+    def __init__(self, committee: Committee, cut: Cut, own_index: ValidatorIndex | None, has_vote_log: bool) -> None:
         """Start from the finalized `cut`. Fork choices are logged only if `has_vote_log` is set."""
         self._epoch = committee.epoch
         self._has_vote_log = has_vote_log
         self.max_memory_bytes = MAX_LANES_MEMORY_BYTES // len(cut)
         """The memory budget of each lane (L3)."""
         self.lanes = [Lane(tip, self.max_memory_bytes) for tip in cut]
-        self.haves = [HaveTracker(committee) for _ in cut]
+        self.haves = [HaveTracker(committee, lane, own_index) for lane in self.lanes]
         self.dirty: dict[ValidatorIndex, None] = {}
         """Lanes to announce in the next HAVE."""
         self.fork_detector = ForkDetector(len(cut))

@@ -39,7 +39,7 @@ class TipSelector:
         lane = self._state.lanes[index]
         if lane.is_on_chain(tip.position, tip.digest) or lane.get_chain(tip, floor.position) is not None:
             return True
-        return self._state.haves[index].is_weakly_held(lane, tip.position, tip.digest)
+        return self._state.haves[index].is_weakly_held(tip)
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
         """Return whether any lane has a supported tip above the parent's cut (L5)."""
@@ -55,7 +55,7 @@ class TipSelector:
         for index, lane in enumerate(self._state.lanes):
             position = self._get_supported_position(index) if lane.chain else lane.floor.position
             if position > lane.floor.position:
-                holders = self._state.haves[index].find_holders(lane, position)
+                holders = self._state.haves[index].find_holders(position)
                 supported[index] = SupportedPosition(position, holders)
         return supported
 
@@ -74,17 +74,14 @@ class TipSelector:
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
         """Return whether a weak quorum, counting this validator, holds batches above the parent's cut (P4)."""
         return any(
-            not self._reputation.is_frozen(index)
-            and self._state.haves[index].is_weakly_held_above(
-                self._state.lanes[index], before.position, self._own_index
-            )
+            not self._reputation.is_frozen(index) and self._state.haves[index].is_weakly_held_above(before.position)
             for index, before in enumerate(parent)
         )
 
     def _get_supported_position(self, index: ValidatorIndex) -> Position:
         if self._reputation.is_frozen(index):
             return self._state.lanes[index].floor.position
-        return self._state.haves[index].get_supported_position(self._state.lanes[index], self._own_index)
+        return self._state.haves[index].get_supported_position()
 
     def _get_proposable_position(self, index: ValidatorIndex, is_stable: bool, now_ms: int) -> Position:
         """Return the lane's highest proposable position (P2, L8).

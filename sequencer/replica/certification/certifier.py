@@ -17,7 +17,7 @@ from itertools import pairwise
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.evidence import Equivocation, SignedDigest, find_equivocation
-from sequencer.protocol.committee import Committee
+from sequencer.protocol.committee import Committee, Tally
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.errors import InvariantViolation, PeerError
 from sequencer.protocol.host.effects import (
@@ -91,6 +91,8 @@ class CommitmentCertifier:
         self._local_digests: OrderedDict[Height, Digest] = OrderedDict()
         self._uncertified: list[Height] = []
         self._votes: list[dict[Height, tuple[Digest, Signature]]] = [{} for _ in committee.validators]
+        self._tallies: dict[tuple[Height, Digest], Tally[Signature]] = {}
+        """The same votes by what they sign."""
         self._ahead = {} if certificate is None else {certificate.height: certificate}
         """Certificates that will be compared with the local result once their height is executed."""
         self._executed: Height = 0
@@ -131,7 +133,7 @@ class CommitmentCertifier:
         """Name the epoch that recovery has reached. Call this before `start`. Earlier checkpoints need no vote (E5)."""
         self._committee, self._own_index = committee, own_index
         self._signer = signer if self.alarm is None else None
-        self._votes = [{} for _ in committee.validators]
+        self._votes, self._tallies = [{} for _ in committee.validators], {}
         self._uncertified = [height for height in self._uncertified if height > start_height]
 
     def stop(self) -> None:
@@ -304,28 +306,34 @@ class CommitmentCertifier:
         if height in votes:
             return
         votes[height] = (digest, signature)
+        if (tally := self._tallies.get((height, digest))) is None:
+            tally = self._tallies[height, digest] = Tally(self._committee)
+        tally.add(signer, signature)
         if len(votes) > MAX_OPEN_HEIGHTS:
             self.votes_evicted += 1
-            del votes[_choose_eviction(votes)]
-        self._assemble(height, digest)
+            self._discard(signer, _choose_eviction(votes))
+        if tally.is_quorum():
+            self._assemble(height, digest, tally)
 
-    def _assemble(self, height: Height, digest: Digest) -> None:
-        stored = {signer: votes[height] for signer, votes in enumerate(self._votes) if height in votes}
-        signers = [signer for signer, (voted, _) in stored.items() if voted == digest]
-        if not self._committee.is_quorum(signers):
-            return
+    def _discard(self, signer: ValidatorIndex, height: Height) -> None:
+        digest, _ = self._votes[signer].pop(height)
+        self._tallies[height, digest].remove(signer)
+        if not self._tallies[height, digest]:
+            del self._tallies[height, digest]
+
+    def _assemble(self, height: Height, digest: Digest, tally: Tally[Signature]) -> None:
         message = compute_signing_bytes(self._chain_id, self._committee.epoch, SignatureKind.COMMITMENT, height, digest)
         valid = []
-        for signer in signers:
+        for signer in sorted(tally):
             key = self._committee.validators[signer].public_key
             # mutant: commitments_unverified
-            if signer == self._own_index or self._verifier(key, message, stored[signer][1]):
+            if signer == self._own_index or self._verifier(key, message, tally[signer]):
                 valid.append(signer)
             else:
-                del self._votes[signer][height]
+                self._discard(signer, height)
                 self.output.effects.append(BanPeer(signer, f"invalid signature on the commitment of height {height}"))
-        if self._committee.is_quorum(valid):
-            signatures = tuple(stored[signer][1] for signer in valid)
+        if tally.is_quorum():
+            signatures = tuple(tally[signer] for signer in valid)
             self._accept(
                 CommitmentCertificate(self._committee.epoch, height, digest, encode_signers(valid), signatures)
             )
@@ -346,9 +354,9 @@ class CommitmentCertifier:
         self.certificate = certificate
         self.output.effects.append(StoreCommitmentCertificate(certificate))
         self._uncertified = [height for height in self._uncertified if height > certificate.height]
-        for votes in self._votes:
-            for height in [height for height in votes if height <= certificate.height]:
-                del votes[height]
+        for height, digest in [key for key in self._tallies if key[0] <= certificate.height]:
+            for signer in self._tallies.pop((height, digest)):
+                del self._votes[signer][height]
         for height in [height for height in self._logged if height <= self._signing_floor]:
             del self._logged[height]
 

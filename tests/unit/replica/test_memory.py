@@ -119,7 +119,7 @@ def test_I11_tripling_a_flood_barely_grows_the_replica() -> None:
 def test_I11_element_count_detects_deeply_nested_growth() -> None:
     replica = ReplicaCluster(indices=(0,)).replicas[0]
     before = count_elements(replica)
-    replica._epoch.lanes._state.haves[2]._tips[3] = deque([Tip(1, name_digest("x"))])
+    replica._epoch.lanes._state.haves[2].record(3, Tip(1, name_digest("x")))
     assert count_elements(replica) > before
 
 

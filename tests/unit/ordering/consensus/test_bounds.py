@@ -24,7 +24,7 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_HELLO_VOTES, BlockHeaders, GetCertificates
-from tests.support.core.committee import name_digest
+from tests.support.core.committee import make_genesis, name_digest
 from tests.support.core.consensus import (
     CONFLICTING,
     FINALIZE,
@@ -52,7 +52,9 @@ def count_stored(record: ViewRecord) -> int:
 def test_C1_only_two_digests_per_signer_are_stored() -> None:
     record = ViewRecord(1)
     for number in range(1_000):
-        record.add_vote(3, Vote(NOTARIZE, 0, 1, name_digest(str(number)), bytes(64)), is_verified=False)
+        record.add_vote(
+            3, Vote(NOTARIZE, 0, 1, name_digest(str(number)), bytes(64)), make_genesis().committee, is_verified=False
+        )
     assert count_stored(record) == 2 * MAX_DIGESTS_PER_SIGNER
 
 

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from random import Random
+
 import pytest
 
-from sequencer.ordering.lanes.have_tracker import HaveTracker
+from sequencer.ordering.lanes.have_tracker import MAX_HAVES_PER_PEER, HaveTracker
 from sequencer.ordering.lanes.lane import Lane
+from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.host.peer_messages import HaveEntry
 from sequencer.protocol.primitives import Tip
 from tests.support.core.committee import name_digest, tip
@@ -151,19 +155,55 @@ def test_P4_leader_counts_itself_towards_the_weak_quorum(peers: tuple[int, ...],
     assert not node.lanes.has_weakly_held_batches_above((ROOT_CUT[0], tip(CHAIN[0]), *ROOT_CUT[2:]))
 
 
-def test_L5_weakly_held_result_is_cached_until_a_new_have_arrives(monkeypatch: pytest.MonkeyPatch) -> None:
-    node, invented = LanesHarness(), Tip(1, name_digest("made up"))
-    computed: list[int] = []
-    compute = HaveTracker._compute_weakly_held
+def test_L5_only_the_haves_that_complete_a_quorum_or_a_weak_quorum_are_reported() -> None:
+    lane = Lane(ROOT_CUT[1])
+    lane.restore(CHAIN[:1], {})
+    tracker = HaveTracker(make_weighted_committee([1] * 100), lane, own_index=0)
+    assert [peer for peer in range(1, 100) if tracker.record(peer, tip(CHAIN[0]))] == [33, 66]
+    assert [peer for peer in range(1, 100) if tracker.record(peer, tip(CHAIN[1]))] == [34]
 
-    def count(tracker: HaveTracker, lane: Lane, position: int, digest: bytes) -> bool:
-        computed.append(position)
-        return compute(tracker, lane, position, digest)
 
-    monkeypatch.setattr(HaveTracker, "_compute_weakly_held", count)
-    for _ in range(5):
-        assert not node.lanes.is_available(1, invented, ROOT_CUT[1])
-    assert len(computed) == 1
-    for peer in (2, 3):
-        node.have(peer, HaveEntry(1, *invented))
-    assert node.lanes.is_available(1, invented, ROOT_CUT[1])
+def make_weighted_committee(powers: list[int]) -> Committee:
+    return Committee(0, tuple(Validator("", bytes(32), power) for power in powers), bytes(32))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) -> None:
+    rng, lane = Random(seed), Lane(ROOT_CUT[1])
+    committee = make_weighted_committee([rng.randint(1, 4) for _ in range(7)])
+    tracker = HaveTracker(committee, lane, own_index=0)
+    announced: dict[int, list[Tip]] = {peer: [] for peer in range(1, 7)}
+    tips = [*map(tip, CHAIN), *(Tip(position, name_digest("fork")) for position in range(1, 13, 3))]
+
+    def find(wanted: Iterable[Tip]) -> set[int]:
+        return {peer for each in wanted for peer in announced if each in announced[peer]}
+
+    def recount() -> tuple[int, list[bool], set[Tip]]:
+        chain = [tip(batch) for batch in CHAIN[lane.floor.position : lane.top.position]]
+        supported = [each.position for at, each in enumerate(chain) if committee.is_quorum({0} | find(chain[at:]))]
+        above = [find(each for each in tips if each.position > low) for low in range(13)]
+        held = [committee.is_weak_quorum(above[low] | ({0} if lane.top.position > low else set())) for low in range(13)]
+        available = {each for each in tips if each not in chain and committee.is_weak_quorum(find([each]))}
+        return max(supported, default=lane.floor.position), held, available
+
+    while lane.floor.position < 9:
+        before, floor = recount(), lane.floor.position
+        if rng.random() < 0.02:
+            lane.advance_floor(tip(CHAIN[floor]))
+            tracker.prune(floor + 1)
+            assert tracker.holders == find(tips)
+            announced = {peer: [each for each in old if each.position > floor + 1] for peer, old in announced.items()}
+        elif rng.random() < 0.04 and lane.top.position < 12:
+            lane.store(CHAIN[lane.top.position])
+            lane.extend()
+        else:
+            peer, new = rng.randint(1, 6), rng.choice([each for each in tips if floor < each.position < floor + 7])
+            if new not in announced[peer]:
+                announced[peer] = [*announced[peer], new][-MAX_HAVES_PER_PEER:]
+            if not tracker.record(peer, new):
+                after = recount()
+                assert (after[0], after[1][floor:], after[2] - before[2]) == (before[0], before[1][floor:], set())
+        if rng.random() < 0.5:  # A query refreshes the tracker, which must also work without one.
+            held = [tracker.is_weakly_held_above(low) for low in range(13)]
+            available = {each for each in tips if not lane.is_on_chain(*each) and tracker.is_weakly_held(each)}
+            assert (tracker.get_supported_position(), held, available) == recount()
