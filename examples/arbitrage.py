@@ -18,9 +18,9 @@ from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.api.contracts import load_contract
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.native import explain_missing_rollups
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome, SignedItem, verify_proof
 

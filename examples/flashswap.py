@@ -20,8 +20,8 @@ from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, l
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.native import explain_missing_rollups
 from sequencer.sdk.abi import decode_result, encode_call, parse_signature
 from sequencer.sdk.evm import Call, EvmClient, Outcome, verify_proof
 

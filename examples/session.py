@@ -19,9 +19,9 @@ from sequencer.api.errors import ErrorCode, explain_abort
 from sequencer.api.results import StateResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
+from sequencer.protocol.native import explain_missing_rollups
 from sequencer.protocol.primitives import Height
 from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
 from sequencer.sdk.client import Client

@@ -78,6 +78,10 @@ def compile_crate(version: str) -> Path:
         command += ["-Clink-arg=-undefined", "-Clink-arg=dynamic_lookup"]
     # Each installation has a new temporary interpreter, for which PyO3 would otherwise be compiled again.
     environment = {**os.environ, "CARGO_TARGET_DIR": str(CACHE / "target"), "PYO3_NO_PYTHON": "1"}
+    if PLATFORM == "linux_x86_64":
+        # This adds AVX-512 to the backends among which the library chooses at run time, and halves a verification.
+        # The same setting in RUSTFLAGS would replace the user's flags and compile every crate again.
+        environment["CARGO_CFG_CURVE25519_DALEK_BACKEND"] = "avx512"
     result = subprocess.run(command, cwd=CRATE, env=environment, capture_output=True, text=True, check=False)
     if result.returncode:
         raise BuildError("cargo failed:\n" + "\n".join(result.stderr.strip().splitlines()[-MAX_ERROR_LINES:]))

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
-from sequencer.protocol.ethereum.native import FAILURE, LOAD_ERROR
+from sequencer.protocol.native import FAILURE, LOAD_ERROR
 from sequencer.testing.devnet.anvil import Anvil, run_l1_anvil
 from tests.support.tools import TOOL_PATH
 

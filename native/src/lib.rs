@@ -3,7 +3,7 @@
 //! The engine turns one transaction and a readable state into a result and a list of changes. It knows nothing about
 //! bundles, admission or how the state is stored. Each transaction runs on a coroutine, so that it can pause.
 //!
-//! The module also binds the hash function and the verifier that validity rollups use.
+//! The module also binds hash functions, signature checks and the verifier that validity rollups use.
 
 mod chains;
 mod execution;
@@ -13,6 +13,7 @@ mod messages;
 mod plonky2;
 mod precompiles;
 mod run;
+mod signatures;
 mod state;
 mod tracing;
 
@@ -20,6 +21,7 @@ mod tracing;
 mod _sequencer_evm {
     use alloy_trie::root::ordered_trie_root_with_encoder;
     use pyo3::{exceptions::PyValueError, prelude::*, pybacked::PyBackedBytes, types::PyBytes};
+    use sha2::{Digest, Sha256};
 
     #[pymodule_export]
     use crate::run::Run;
@@ -28,6 +30,34 @@ mod _sequencer_evm {
     #[pyfunction]
     fn keccak<'py>(py: Python<'py>, data: &[u8]) -> Bound<'py, PyBytes> {
         PyBytes::new(py, alloy_primitives::keccak256(data).as_slice())
+    }
+
+    /// Return the SHA-256 hash of `prefix` followed by `data`.
+    #[pyfunction]
+    #[pyo3(signature = (prefix, data, /))]
+    fn sha256<'py>(py: Python<'py>, prefix: &[u8], data: &[u8]) -> Bound<'py, PyBytes> {
+        PyBytes::new(py, &Sha256::new().chain_update(prefix).chain_update(data).finalize())
+    }
+
+    /// Return whether libsodium accepts the signature. The call is too short to be worth releasing the GIL.
+    #[pyfunction]
+    fn verify_ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+        crate::signatures::verify_ed25519(&[(public_key, message, signature)])[0]
+    }
+
+    /// Like `verify_ed25519` for each (public key, message, signature), without the GIL.
+    #[pyfunction]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 cannot extract a slice of objects")]
+    fn verify_ed25519_batch(py: Python<'_>, cases: Vec<(PyBackedBytes, PyBackedBytes, PyBackedBytes)>) -> Vec<bool> {
+        py.detach(|| crate::signatures::verify_ed25519(&cases))
+    }
+
+    /// Return the signer's address, or None, for each (digest, r and s, parity of y), without the GIL.
+    #[pyfunction]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 cannot extract a slice of objects")]
+    fn recover_addresses(py: Python<'_>, cases: Vec<(PyBackedBytes, PyBackedBytes, u8)>) -> Vec<Option<Vec<u8>>> {
+        let recover = crate::signatures::recover_address;
+        py.detach(|| cases.iter().map(|(digest, signature, parity)| recover(digest, signature, *parity)).collect())
     }
 
     /// Return the Merkle Patricia root of encoded transactions or receipts, which are keyed by their index.

@@ -25,7 +25,7 @@ from scripts.benchmarks.harness import make_child
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
-from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES, Ed25519Signer, verify_ed25519
+from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES, Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle, check_items
@@ -90,7 +90,7 @@ def measure(account_count: int, leg_count: int, block_size: int, blocks: int) ->
     for _ in range(blocks):
         items, start = list(islice(source, block_size)), process_time()
         for _ in range(VERIFICATIONS_PER_BLOCK):
-            verify_ed25519(signer.public_key, b"", signature)
+            verify_with_libsodium(signer.public_key, b"", signature)
         start = record("verify", start)
         checked = check_items(items, genesis.item_rules, lambda public_key, message, signature: True)
         start = record("check", start)

@@ -58,7 +58,7 @@ from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile, sync_data
 from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
@@ -254,7 +254,9 @@ async def _run_services(
     )
     publisher = Publisher(router, gossip, verdicts, log, replica.engine.commitment, registry)
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
-    driver = Driver(core, store, publisher, get_rules, verify_ed25519, registry, network.coalesce, hooks.get_time_ns)
+    driver = Driver(
+        core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns
+    )
     driver.fetch_rollup_state = StateFetcher(config.executor, log).fetch
     counters = (driver.counters, followers.counters, router.counters, gossip.counters, verdicts.counters)
     registry.register(NodeCollector(replica, driver, store, network, followers, counters))

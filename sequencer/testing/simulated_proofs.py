@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from sequencer.protocol import native
 from sequencer.protocol.crypto.hashing import DIGEST_BYTES
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.validity.keys import FOLD_KEY_DIGEST
 from sequencer.protocol.validity.proofs import fill_slots
 

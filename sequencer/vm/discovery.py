@@ -13,8 +13,8 @@ from importlib.metadata import EntryPoints, entry_points
 from sequencer.protocol.chain.genesis import EVM_VM, Genesis, Plugin, Rollup
 from sequencer.protocol.codec import convert
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.native import require_engine
 from sequencer.protocol.items.bundle import BURN, MINT, SEND, validate_name
+from sequencer.protocol.native import require_engine
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin import transfer

@@ -15,7 +15,7 @@ from typing import Any
 import psutil
 import pytest
 
-from sequencer.protocol.ethereum.native import LOAD_ERROR
+from sequencer.protocol.native import LOAD_ERROR
 from sequencer.testing.rpc import call_batch
 
 STOP_TIMEOUT_SECONDS = 60

@@ -17,6 +17,7 @@ from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificat
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.crypto.signatures import verify_ed25519_batch
 from sequencer.protocol.host.effects import (
     Effect,
     LoadBatches,
@@ -182,4 +183,4 @@ def make_send(number: int) -> Send:
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
     rules = ItemRules(bytes(32), frozenset({1}), {}, 6)
-    return Driver(core, store, sink, lambda: rules, lambda *_: True, CollectorRegistry(), nullcontext)
+    return Driver(core, store, sink, lambda: rules, verify_ed25519_batch, CollectorRegistry(), nullcontext)

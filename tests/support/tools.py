@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from sequencer.protocol.ethereum import native
+from sequencer.protocol import native
 from tests.support.repository import ROOT
 
 NODE_MODULES = ROOT / "node_modules"

@@ -146,7 +146,7 @@ def devnet(
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
         from sequencer.node.executor.client_runner import check_client
         from sequencer.node.process import preload
-        from sequencer.protocol.ethereum.native import LOAD_ERROR
+        from sequencer.protocol.native import LOAD_ERROR
         from sequencer.testing.devnet.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.directory import (
             RunOptions,

@@ -125,7 +125,7 @@ class NetworkFlags:
 
     def to_options(self, defaults: SimulationOptions | None) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
-        from sequencer.protocol.ethereum import native
+        from sequencer.protocol import native
         from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS

@@ -103,8 +103,12 @@ class EventQueue:
             self._producers.unpark_all()
         return event
 
+    def wake(self) -> None:
+        """End the consumer's current `wait`, because it has other work."""
+        self._consumer.unpark()
+
     async def wait(self, deadline: float) -> None:
-        """Wait until an event is queued or trio's clock reaches `deadline`."""
+        """Wait until an event is queued, `wake` is called or trio's clock reaches `deadline`."""
         with trio.move_on_at(deadline):
-            while not any(self._queues):
+            if not any(self._queues):
                 await self._consumer.park()

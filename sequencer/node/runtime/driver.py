@@ -27,7 +27,7 @@ from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.rollup_state import StateRequirement
-from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.crypto.signatures import BatchVerifier
 from sequencer.protocol.host.effects import (
     BanPeer,
     Broadcast,
@@ -140,7 +140,7 @@ class Driver:
         store: Store,
         sink: EffectSink,
         get_rules: Callable[[], ItemRules],
-        verifier: Verifier,
+        verify_batch: BatchVerifier,
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
         get_time_ns: Callable[[], int] = time.time_ns,
@@ -155,7 +155,7 @@ class Driver:
         self._core = core
         self._store = store
         self._sink = sink
-        self._checker = ItemChecker(get_rules, verifier, self._handle)
+        self._checker = ItemChecker(get_rules, verify_batch, self._handle)
         self._get_time_ns = get_time_ns
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
@@ -182,6 +182,7 @@ class Driver:
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self.group_commit.run)
+            nursery.start_soon(self._checker.run, self.event_queue.wake)
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:

@@ -1,62 +1,113 @@
-"""Perform the replica's `CheckItems` effects in short slices, so that a vote never waits for a whole batch."""
+"""Perform the replica's `CheckItems` effects, with the signatures on a second core.
+
+The items of a check are divided into *chunks*. One slice of the event loop decodes a chunk, a worker thread verifies
+its signatures without the GIL, and a later slice collects the results. A vote therefore never waits for a whole batch.
+Chunks finish in the order in which they started, so that a client's requests reach the mempool in order.
+"""
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
 from itertools import zip_longest
-from typing import TypeAlias
+
+import trio
 
 from sequencer.node.http.cpu_budget import Stopwatch, charge_cpu
+from sequencer.protocol import native
 from sequencer.protocol.chain.genesis import ItemRules
-from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.crypto.signatures import BatchVerifier
 from sequencer.protocol.host.effects import CheckItems, SubmissionResult
 from sequencer.protocol.host.events import ItemsChecked
-from sequencer.protocol.items.item import CheckedItem, check_item
+from sequencer.protocol.items.deferred_checks import DeferredChecks
+from sequencer.protocol.items.item import CheckedItem
 
 CHECK_SLICE_SECONDS = 0.003
-"""After this time, a slice checks no further item."""
+"""After this time, a slice decodes or finishes no further item."""
+MAX_INLINE_SIGNATURES = 24
+"""The event loop verifies this many signatures itself, because a thread would save little and add latency."""
+CHUNK_SIGNATURES = MAX_INLINE_SIGNATURES // 2 if native.LOAD_ERROR else 256
+"""The size of a full chunk. Without the extension, a thread would wait for the GIL after each signature."""
+MAX_CHUNKS = 4
+"""The limit on unfinished chunks, which bounds how long a new one waits."""
 
-_CheckQueue: TypeAlias = deque[tuple[CheckItems, list[CheckedItem]]]
-"""Requested checks, each with its results so far."""
+
+@dataclass(slots=True)
+class _Check:
+    effect: CheckItems
+    decoded: int = 0
+    """The number of items that chunks have taken."""
+    results: list[CheckedItem] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Chunk:
+    check: _Check
+    deferred: DeferredChecks
+    seconds: float = 0.0
+    """The CPU time spent on it so far, on either thread."""
+    results: Iterator[CheckedItem] | None = None
+    """The results that have not been collected, or None until the signatures are verified."""
+
+    def verify(self) -> Iterator[CheckedItem]:
+        stopwatch = Stopwatch()
+        self.deferred.verify()
+        self.seconds += stopwatch.read()
+        return self.deferred.finish()
 
 
 class ItemChecker:
     """The checks that the replica has requested. `report` receives the results of each."""
 
     def __init__(
-        self, get_rules: Callable[[], ItemRules], verifier: Verifier, report: Callable[[ItemsChecked], None]
+        self, get_rules: Callable[[], ItemRules], verify_batch: BatchVerifier, report: Callable[[ItemsChecked], None]
     ) -> None:
         self._get_rules = get_rules
-        self._verifier = verifier
+        self._verify_batch = verify_batch
         self._report = report
-        self._batches: _CheckQueue = deque()
-        self._admissions: _CheckQueue = deque()
+        self._batches: deque[_Check] = deque()
+        self._admissions: deque[_Check] = deque()
+        self._chunks: deque[_Chunk] = deque()
+        self._to_worker, self._for_worker = trio.open_memory_channel[_Chunk](MAX_CHUNKS)
         self._seconds: dict[int, float] = {}
         """The CPU time spent on each item of the pending submissions, by `id` because clients may send equal bytes."""
+
+    async def run(self, wake: Callable[[], None]) -> None:
+        """Verify large chunks in a worker thread until cancelled. Call `wake` whenever `has_work` may become true."""
+        limiter = trio.CapacityLimiter(1)  # Other users of threads must not be able to delay the checks.
+        with self._to_worker, self._for_worker:
+            async for chunk in self._for_worker:
+                chunk.results = await trio.to_thread.run_sync(chunk.verify, limiter=limiter)
+                wake()
 
     @property
     def has_work(self) -> bool:
         """Whether `run_slice` has something to do."""
-        return bool(self._batches or self._admissions)
+        return self._can_progress(self._batches or self._admissions)
 
     @property
     def has_admission_work(self) -> bool:
-        """Whether `run_admission_slice` has something to do."""
-        return bool(self._admissions)
+        """Whether new transactions are being checked and `run_admission_slice` has something to do."""
+        is_admitting = self._admissions or any(not chunk.check.effect.is_batch for chunk in self._chunks)
+        return bool(is_admitting) and self._can_progress(self._admissions)
 
-    def add(self, check: CheckItems) -> None:
-        (self._batches if check.is_batch else self._admissions).append((check, []))
+    def _can_progress(self, queue: deque[_Check]) -> bool:
+        is_verified = bool(self._chunks) and self._chunks[0].results is not None
+        return is_verified or (bool(queue) and len(self._chunks) < MAX_CHUNKS)
+
+    def add(self, effect: CheckItems) -> None:
+        (self._batches if effect.is_batch else self._admissions).append(_Check(effect))
 
     def run_slice(self) -> None:
         """Check the items of peers' batches, or new transactions if there are none."""
-        self._check(self._batches or self._admissions)
+        self._run_slice(self._batches or self._admissions)
         self._batches.rotate(-1)  # Batches take turns, so that a slow one cannot hold up the rest (O9).
 
     def run_admission_slice(self) -> None:
         """Check new transactions."""
-        self._check(self._admissions)
+        self._run_slice(self._admissions)
 
     def start_metering(self, items: Sequence[bytes]) -> None:
         """Measure the checks of a client's items until `charge_unpaid`."""
@@ -71,23 +122,50 @@ class ItemChecker:
                 seconds += cost
         charge_cpu(seconds)
 
-    def _check(self, queue: _CheckQueue) -> None:
-        """Decode items and verify their signatures for one slice, and report the checks that are complete."""
+    def _run_slice(self, queue: deque[_Check]) -> None:
         deadline = time.perf_counter() + CHECK_SLICE_SECONDS
-        while queue:
-            check, results = queue[0]
-            if len(results) < len(check.items):
-                results.append(self._check_item(check.items[len(results)]))
+        while self._can_progress(queue):
+            if self._chunks and (results := self._chunks[0].results) is not None:
+                self._finish_chunk(self._chunks[0], results, deadline)
             else:
-                queue.popleft()
-                self._report(ItemsChecked(check.request, tuple(results)))
+                self._start_chunk(queue)
             if time.perf_counter() >= deadline:
                 return
 
-    def _check_item(self, item: bytes) -> CheckedItem:
-        if id(item) not in self._seconds:
-            return check_item(item, self._get_rules(), self._verifier)
-        stopwatch = Stopwatch()
-        result = check_item(item, self._get_rules(), self._verifier)
-        self._seconds[id(item)] += stopwatch.read()
-        return result
+    def _start_chunk(self, queue: deque[_Check]) -> None:
+        """Decode the next items of the queue's first check. A chunk gets a whole slice, or many would be small."""
+        check, deferred = queue[0], DeferredChecks(self._get_rules(), self._verify_batch)
+        items, stopwatch, deadline = check.effect.items, Stopwatch(), time.perf_counter() + CHECK_SLICE_SECONDS
+        for item in items[check.decoded :]:
+            deferred.add(item)
+            if deferred.signature_count >= CHUNK_SIGNATURES or time.perf_counter() >= deadline:
+                break
+        check.decoded += len(deferred.items)
+        if check.decoded == len(items):
+            queue.popleft()
+        self._chunks.append(chunk := _Chunk(check, deferred, stopwatch.read()))
+        if deferred.signature_count <= MAX_INLINE_SIGNATURES:
+            chunk.results = chunk.verify()
+        else:
+            self._to_worker.send_nowait(chunk)
+
+    def _finish_chunk(self, chunk: _Chunk, results: Iterator[CheckedItem], deadline: float) -> None:
+        """Collect results of the oldest chunk until `deadline`, and report its check once that is complete."""
+        check, stopwatch = chunk.check, Stopwatch()
+        for result in results:
+            check.results.append(result)
+            if time.perf_counter() >= deadline:
+                chunk.seconds += stopwatch.read()
+                return
+        self._chunks.popleft()
+        if not check.effect.is_batch:
+            self._meter(chunk.deferred.items, chunk.seconds + stopwatch.read())
+        if len(check.results) == len(check.effect.items):
+            self._report(ItemsChecked(check.effect.request, tuple(check.results)))
+
+    def _meter(self, items: Sequence[bytes], seconds: float) -> None:
+        """Divide a chunk's time among its items by size, because reading the CPU clock for each would be costly."""
+        per_byte = seconds / max(1, sum(map(len, items)))
+        for item in items:
+            if id(item) in self._seconds:
+                self._seconds[id(item)] += per_byte * len(item)

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from hashlib import sha256
+
+from sequencer.protocol import native
 
 DIGEST_BYTES = 32
 ZERO_DIGEST = bytes(DIGEST_BYTES)
@@ -61,3 +64,14 @@ class Tag(bytes, enum.Enum):
 def hash_tagged(tag: Tag, *parts: bytes) -> bytes:
     """Return SHA-256(tag ‖ parts). All parts except the last must have a fixed length, or the input is ambiguous."""
     return sha256(tag + b"".join(parts)).digest()
+
+
+def hash_prefixed_portably(prefix: bytes, data: bytes) -> bytes:
+    """Return the same result as `hash_prefixed` without the native extension."""
+    return sha256(prefix + data).digest()
+
+
+hash_prefixed: Callable[[bytes, bytes], bytes] = (
+    hash_prefixed_portably if native.LOAD_ERROR else native.extension.sha256
+)
+"""Return SHA-256(prefix ‖ data). A transfer needs about 20 short hashes, for which `hashlib` mostly does setup work."""

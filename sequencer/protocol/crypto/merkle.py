@@ -7,9 +7,8 @@ the hash of the element count and the top node, so a path also proves the length
 from __future__ import annotations
 
 from collections.abc import Sequence
-from hashlib import sha256
 
-from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag, hash_prefixed
 
 _LEAF, _NODE, _ROOT = bytes(Tag.MERKLE_LEAF), bytes(Tag.MERKLE_NODE), bytes(Tag.MERKLE_ROOT)
 
@@ -19,17 +18,17 @@ MAX_PATH_LENGTH = 40
 
 def compute_leaf(data: bytes) -> bytes:
     """Return the digest of one element."""
-    return sha256(_LEAF + data).digest()
+    return hash_prefixed(_LEAF, data)
 
 
 def compute_node(left: bytes, right: bytes) -> bytes:
     """Return the digest of an inner node."""
-    return sha256(_NODE + left + right).digest()
+    return hash_prefixed(_NODE, left + right)
 
 
 def compute_root(elements: Sequence[bytes]) -> bytes:
     """Return the root of a list of unhashed elements, which may be empty."""
-    return _bind_count(len(elements), _fold([sha256(_LEAF + element).digest() for element in elements]))
+    return _bind_count(len(elements), _fold([hash_prefixed(_LEAF, element) for element in elements]))
 
 
 def compute_path(elements: Sequence[bytes], index: int) -> tuple[bytes, ...]:
@@ -82,15 +81,15 @@ class RootBuilder:
 
     def append(self, element: bytes) -> None:
         """Append an unhashed element."""
-        node, count = sha256(_LEAF + element).digest(), self._count
+        node, count = hash_prefixed(_LEAF, element), self._count
         while count & 1:
-            node, count = sha256(_NODE + self._peaks.pop() + node).digest(), count >> 1
+            node, count = hash_prefixed(_NODE, self._peaks.pop() + node), count >> 1
         self._peaks.append(node)
         self._count += 1
 
     def extend(self, elements: Sequence[bytes]) -> None:
         """Append many unhashed elements. Hashing them level by level is faster than calling `append`."""
-        level, count = [sha256(_LEAF + element).digest() for element in elements], self._count
+        level, count = [hash_prefixed(_LEAF, element) for element in elements], self._count
         new_peaks = []
         while level:
             if count & 1:
@@ -115,7 +114,7 @@ class RootBuilder:
 
 
 def _bind_count(count: int, top: bytes) -> bytes:
-    return sha256(_ROOT + count.to_bytes(8, "big") + top).digest()
+    return hash_prefixed(_ROOT, count.to_bytes(8, "big") + top)
 
 
 def _fold(level: list[bytes]) -> bytes:
@@ -125,5 +124,5 @@ def _fold(level: list[bytes]) -> bytes:
 
 
 def _next_level(level: list[bytes]) -> list[bytes]:
-    paired = [sha256(_NODE + left + right).digest() for left, right in zip(level[::2], level[1::2], strict=False)]
+    paired = [hash_prefixed(_NODE, left + right) for left, right in zip(level[::2], level[1::2], strict=False)]
     return paired + level[len(paired) * 2 :]

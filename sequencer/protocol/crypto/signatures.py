@@ -7,10 +7,13 @@ and the cofactorless equation must hold. The simulator substitutes a faster sche
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from typing import Protocol, TypeAlias
 
 from nacl import bindings
 from nacl.exceptions import BadSignatureError
+
+from sequencer.protocol import native
 
 SCHEME = "ed25519-libsodium-1"
 """The name of these rules in the genesis."""
@@ -35,6 +38,12 @@ class Verifier(Protocol):
     def __call__(self, public_key: bytes, message: bytes, signature: bytes) -> bool: ...
 
 
+SignedMessage: TypeAlias = tuple[bytes, bytes, bytes]
+"""The arguments of a `Verifier`."""
+BatchVerifier: TypeAlias = Callable[[Sequence[SignedMessage]], list[bool]]
+"""Returns what a `Verifier` returns for each of the signatures."""
+
+
 class Ed25519Signer:
     """A `Signer` for a 32-byte RFC 8032 seed."""
 
@@ -53,8 +62,8 @@ class Ed25519Signer:
         return bindings.crypto_sign(message, self._secret_key)[:SIGNATURE_BYTES]
 
 
-def verify_ed25519(public_key: bytes, message: bytes, signature: bytes) -> bool:
-    """Return whether libsodium accepts the signature (G3). The call releases the GIL."""
+def verify_with_libsodium(public_key: bytes, message: bytes, signature: bytes) -> bool:
+    """Return whether libsodium accepts the signature (G3). Its CPU time is the unit V of the benchmarks."""
     if len(public_key) != PUBLIC_KEY_BYTES or len(signature) != SIGNATURE_BYTES:
         return False
     try:
@@ -62,6 +71,19 @@ def verify_ed25519(public_key: bytes, message: bytes, signature: bytes) -> bool:
     except BadSignatureError:
         return False
     return True
+
+
+def verify_batch_with_libsodium(cases: Sequence[SignedMessage]) -> list[bool]:
+    """Return the same result as `verify_ed25519_batch` without the native extension."""
+    return [verify_with_libsodium(*case) for case in cases]
+
+
+verify_ed25519: Verifier = verify_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519
+"""Return the same result as `verify_with_libsodium`, but faster if the native extension has loaded."""
+verify_ed25519_batch: BatchVerifier = (
+    verify_batch_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519_batch
+)
+"""Verify each signature individually (G3). The native extension releases the GIL once for all of them."""
 
 
 def is_valid_public_key(public_key: bytes) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from Crypto.Hash.keccak import Keccak_Hash
 
-from sequencer.protocol.ethereum import native
+from sequencer.protocol import native
 
 
 def compute_portable_keccak(data: bytes) -> bytes:

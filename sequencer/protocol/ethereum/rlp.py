@@ -41,6 +41,11 @@ def join(encoded: Iterable[bytes]) -> bytes:
     return _encode_length(len(payload), _LIST) + payload
 
 
+def get_payload(encoded: bytes) -> bytes:
+    """Return the concatenated elements of a list whose encoding is known to be valid."""
+    return encoded[1 + max(0, encoded[0] - _LIST - _MAX_SHORT_LENGTH) :]
+
+
 def _encode_length(length: int, base: int) -> bytes:
     if length <= _MAX_SHORT_LENGTH:
         return bytes((base + length,))

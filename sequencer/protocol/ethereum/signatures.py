@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import TypeAlias
+
 from coincurve import PrivateKey, PublicKey
 
+from sequencer.protocol import native
 from sequencer.protocol.ethereum.hashing import keccak
 
 SIGNATURE_BYTES = 65
 V_OFFSET = 27
 _CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
+
+SignedDigest: TypeAlias = tuple[bytes, bytes]
+"""A 32-byte digest and its signature."""
 
 
 def is_canonical(r: int, s: int) -> bool:
@@ -29,17 +36,29 @@ def sign_digest(private_key: bytes, digest: bytes) -> bytes:
 
 def recover_public_key(digest: bytes, signature: bytes) -> PublicKey | None:
     """Return the key that signed `digest`, or None if the signature is malformed or malleated (EIP-2)."""
-    if len(signature) != SIGNATURE_BYTES or signature[64] - V_OFFSET not in (0, 1):
-        return None
-    if not is_canonical(int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])):
-        return None
+    scalars, parity = _split(signature)
     try:
-        return PublicKey.from_signature_and_message(signature[:64] + bytes((signature[64] - V_OFFSET,)), digest, None)
+        return PublicKey.from_signature_and_message(scalars + bytes((parity,)), digest, None) if scalars else None
     except ValueError:
         return None
 
 
 def recover_address(digest: bytes, signature: bytes) -> bytes | None:
     """Like `recover_public_key`, but return the key's 20-byte address."""
-    key = recover_public_key(digest, signature)
-    return None if key is None else to_address(key)
+    return recover_addresses([(digest, signature)])[0]
+
+
+def recover_addresses(cases: Sequence[SignedDigest]) -> list[bytes | None]:
+    """Like `recover_address` for each case. The native extension releases the GIL once for all of them."""
+    if native.LOAD_ERROR:
+        keys = [recover_public_key(*case) for case in cases]
+        return [None if key is None else to_address(key) for key in keys]
+    return native.extension.recover_addresses([(digest, *_split(signature)) for digest, signature in cases])
+
+
+def _split(signature: bytes) -> tuple[bytes, int]:
+    """Return r ‖ s and the parity of y. The former is empty if the signature is malformed or malleated."""
+    if len(signature) != SIGNATURE_BYTES or (parity := signature[64] - V_OFFSET) not in (0, 1):
+        return b"", 0
+    is_valid = is_canonical(int.from_bytes(signature[:32]), int.from_bytes(signature[32:64]))
+    return signature[:64] if is_valid else b"", parity

@@ -11,7 +11,14 @@ from msgspec import Struct, structs
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.signatures import V_OFFSET, is_canonical, recover_address, sign_digest, to_address
+from sequencer.protocol.ethereum.signatures import (
+    V_OFFSET,
+    SignedDigest,
+    is_canonical,
+    recover_address,
+    sign_digest,
+    to_address,
+)
 
 LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE = 0, 1, 2, 4
 ADDRESS_BYTES = 20
@@ -108,7 +115,25 @@ def decode_transaction(raw: bytes, sender: bytes | None = None, fork: Fork = For
 
 def recover_sender(transaction: Transaction, sender: bytes | None = None) -> Transaction:
     """Return the transaction with its sender. Raise `InvalidTransactionError` if a recovery is needed and fails."""
-    return structs.replace(transaction, sender=sender or _recover_sender(transaction))
+    return set_sender(transaction, sender or recover_address(*read_signature(transaction)))
+
+
+def read_signature(transaction: Transaction) -> SignedDigest:
+    """Return the input for recovering a parsed transaction's sender, or raise `InvalidTransactionError`."""
+    parity, r, s = transaction.v - _get_v_base(transaction), transaction.r, transaction.s
+    if parity not in (0, 1) or not is_canonical(r, s):
+        raise InvalidTransactionError("invalid sender: invalid transaction v, r, s values")
+    # The parser accepts only canonical encodings, so the signed fields need not be encoded again.
+    payload = rlp.get_payload(transaction.raw if transaction.type == LEGACY else transaction.raw[1:])
+    fields = payload.removesuffix(rlp.encode(transaction.v) + rlp.encode(r) + rlp.encode(s))
+    return _compute_signing_hash(transaction, [fields]), r.to_bytes(32) + s.to_bytes(32) + bytes((V_OFFSET + parity,))
+
+
+def set_sender(transaction: Transaction, recovered: bytes | None) -> Transaction:
+    """Return the transaction with the result of a recovery. Raise `InvalidTransactionError` if that has failed."""
+    if recovered is None:
+        raise InvalidTransactionError("invalid sender: the signature matches no public key")
+    return structs.replace(transaction, sender=recovered)
 
 
 def recover_authorities(transaction: Transaction) -> Transaction:
@@ -154,22 +179,23 @@ def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None
 
 def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:
     """Return the transaction signed with a 32-byte secp256k1 key. Its fields are not checked."""
-    signature = sign_digest(private_key, _compute_signing_hash(transaction))
+    fields = list(map(rlp.encode, _list_fields(transaction)))
+    signature = sign_digest(private_key, _compute_signing_hash(transaction, fields))
     r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
     v = signature[64] - V_OFFSET + _get_v_base(transaction)
-    raw = _wrap(transaction.type, [*_list_fields(transaction), v, r, s])
+    raw = _wrap(transaction.type, rlp.join([*fields, *map(rlp.encode, (v, r, s))]))
     return structs.replace(transaction, sender=get_address(private_key), v=v, r=r, s=s, raw=raw, hash=keccak(raw))
 
 
 def encode_unsigned(transaction: Transaction) -> bytes:
     """Return the encoding with zeros in place of a signature, which gives a simulated transaction its hash."""
-    return _wrap(transaction.type, [*_list_fields(transaction), 0, 0, 0])
+    return _wrap(transaction.type, rlp.encode([*_list_fields(transaction), 0, 0, 0]))
 
 
 def impersonate(transaction: Transaction) -> Transaction:
     """Return the transaction with its sender in place of a signature, which a development network accepts (A43)."""
     v, r = _get_v_base(transaction), int.from_bytes(transaction.sender)
-    raw = _wrap(transaction.type, [*_list_fields(transaction), v, r, 0])
+    raw = _wrap(transaction.type, rlp.encode([*_list_fields(transaction), v, r, 0]))
     return structs.replace(transaction, v=v, r=r, s=0, raw=raw, hash=keccak(raw))
 
 
@@ -279,28 +305,17 @@ def _list_fields(transaction: Transaction) -> list[rlp.Encodable]:
     return fields
 
 
-def _wrap(kind: int, fields: list[rlp.Encodable]) -> bytes:
-    return rlp.encode(fields) if kind == LEGACY else bytes((kind,)) + rlp.encode(fields)
+def _wrap(kind: int, encoded: bytes) -> bytes:
+    return encoded if kind == LEGACY else bytes((kind,)) + encoded
 
 
-def _compute_signing_hash(transaction: Transaction) -> bytes:
-    fields = _list_fields(transaction)
-    if transaction.type == LEGACY and transaction.chain_id is not None:
-        fields += [transaction.chain_id, 0, 0]
-    return keccak(_wrap(transaction.type, fields))
+def _compute_signing_hash(transaction: Transaction, encoded_fields: list[bytes]) -> bytes:
+    is_protected = transaction.type == LEGACY and transaction.chain_id is not None
+    suffix = map(rlp.encode, (transaction.chain_id or 0, 0, 0)) if is_protected else ()
+    return keccak(_wrap(transaction.type, rlp.join([*encoded_fields, *suffix])))
 
 
 def _get_v_base(transaction: Transaction) -> int:
     if transaction.type != LEGACY:
         return 0
     return 27 if transaction.chain_id is None else 35 + 2 * transaction.chain_id
-
-
-def _recover_sender(transaction: Transaction) -> bytes:
-    parity, r, s = transaction.v - _get_v_base(transaction), transaction.r, transaction.s
-    if parity not in (0, 1) or not is_canonical(r, s):
-        raise InvalidTransactionError("invalid sender: invalid transaction v, r, s values")
-    signature = r.to_bytes(32) + s.to_bytes(32) + bytes((V_OFFSET + parity,))
-    if (sender := recover_address(_compute_signing_hash(transaction), signature)) is None:
-        raise InvalidTransactionError("invalid sender: the signature matches no public key")
-    return sender

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import groupby
 
-from sequencer.protocol.ethereum import native, rlp
+from sequencer.protocol import native
+from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum.hashing import keccak
 
 _EMPTY = rlp.encode(b"")

@@ -10,14 +10,13 @@ import enum
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from hashlib import sha256
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 from msgspec import Meta, Struct, structs
 
 from sequencer.protocol.codec import U64, U64_MAX, WireStruct, cached_property, convert, encode
-from sequencer.protocol.crypto.hashing import Tag
+from sequencer.protocol.crypto.hashing import Tag, hash_prefixed
 from sequencer.protocol.crypto.signatures import SIGNATURE_BYTES
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.leaves import LegIndex
@@ -246,7 +245,7 @@ class Leg(WireStruct, frozen=True, dict=True):
     @cached_property
     def digest(self) -> Digest:
         """The hash that represents the leg in the bundle id and under the batch root."""
-        return sha256(_LEG_TAG + encode(self)).digest()
+        return hash_prefixed(_LEG_TAG, encode(self))
 
     @property
     def gas(self) -> int:
@@ -315,7 +314,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
     def compute_id(self, legs: list[Digest]) -> Digest:
         """Return the id, given the digests of the legs."""
         terms = (self.payer, self.channel, self.sequence, self.valid_from, self.valid_until, self.decide_within)
-        return sha256(_BUNDLE_TAG + self.chain_id + encode((*terms, self.deps, legs, self.no_wait))).digest()
+        return hash_prefixed(_BUNDLE_TAG, self.chain_id + encode((*terms, self.deps, legs, self.no_wait)))
 
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:

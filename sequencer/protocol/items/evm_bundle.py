@@ -18,14 +18,16 @@ from sequencer.protocol.codec import U64, WireStruct, cached_property, decode, e
 from sequencer.protocol.ethereum.binding import NO_EXTRA, compute_binding, get_markers
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.signatures import SignedDigest, recover_addresses
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
     InvalidTransactionError,
     Transaction,
     get_impersonated_sender,
     parse_transaction,
+    read_signature,
     recover_authorities,
-    recover_sender,
+    set_sender,
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -237,20 +239,59 @@ class EvmBundle:
         return 1_024 + 3 * len(self.item_bytes) + 80 * objects
 
 
-def check_evm_item(item: bytes, rules: ItemRules, plaintext_marker: Digest | None = None) -> EvmBundle | Rejection:
-    """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed.
+class ParsedEvmItem(NamedTuple):
+    """An item whose senders are not recovered yet."""
 
-    `plaintext_marker` is that of the encrypted bundle from which the item was decrypted, if any.
-    """
-    wire, transactions = decode(item, EvmItem, "item"), []
+    item_bytes: bytes
+    terms: EvmTerms
+    transactions: list[Transaction]
+    signatures: dict[int, SignedDigest]
+    """By the index of each transaction that needs a recovery."""
+
+
+def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
+    """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed."""
+    parsed = parse_evm_item(item, rules)
+    return parsed if isinstance(parsed, Rejection) else check_parsed_item(parsed, rules)
+
+
+def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:
+    """Run the first part of `check_evm_item`, which ends before the recoveries."""
+    wire = decode(item, EvmItem, "item")
+    parsed = ParsedEvmItem(item, wire.body, [], {})
     for index, raw in enumerate(wire.transactions):
         try:
-            parsed = parse_transaction(raw)
-            sender = get_impersonated_sender(parsed) if rules.allows_state_edits else None
-            transactions.append(recover_sender(parsed, sender))
+            transaction = parse_transaction(raw)
+            if rules.allows_state_edits and (sender := get_impersonated_sender(transaction)):
+                transaction = set_sender(transaction, sender)
+            else:
+                parsed.signatures[index] = read_signature(transaction)
         except InvalidTransactionError as error:
             return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
-    bundle = make_evm_bundle(transactions, wire.body, rules, item)
+        parsed.transactions.append(transaction)
+    return parsed
+
+
+def check_parsed_item(
+    parsed: ParsedEvmItem,
+    rules: ItemRules,
+    plaintext_marker: Digest | None = None,
+    senders: Sequence[bytes | None] | None = None,
+) -> EvmBundle | Rejection:
+    """Run the rest of `check_evm_item`.
+
+    `plaintext_marker` is that of the encrypted bundle from which the item was decrypted, if any. `senders` is the
+    result of `recover_addresses` for the item's signatures, if the caller has it.
+    """
+    transactions = list(parsed.transactions)
+    if senders is None:
+        senders = recover_addresses(list(parsed.signatures.values()))
+    for index, sender in zip(parsed.signatures, senders, strict=True):
+        try:
+            transactions[index] = set_sender(transactions[index], sender)
+        except InvalidTransactionError as error:
+            return Rejection(Reason.MALFORMED, f"item.transactions[{index}]", str(error))
+    bundle = make_evm_bundle(transactions, parsed.terms, rules, parsed.item_bytes)
     if isinstance(bundle, Rejection):
         return bundle
     if rejection := check_binding(bundle, rules.chain_id) or _check_plaintext_markers(bundle, plaintext_marker):

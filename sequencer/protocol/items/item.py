@@ -44,7 +44,9 @@ from sequencer.protocol.items.evm_bundle import (
     AdmissionState,
     EvmBundle,
     GasDemand,
-    check_evm_item,
+    ParsedEvmItem,
+    check_parsed_item,
+    parse_evm_item,
     peek_evm_bundle_id,
 )
 from sequencer.protocol.items.fees import compute_max_fee
@@ -304,6 +306,12 @@ def check_item(
 
     An item that is not yet in the log gets a `plaintext_marker` only from `check_plaintext`.
     """
+    result = begin_check(item, rules, verifier)
+    return check_parsed_item(result, rules, plaintext_marker) if isinstance(result, ParsedEvmItem) else result
+
+
+def begin_check(item: bytes, rules: ItemRules, verifier: Verifier) -> CheckedItem | ParsedEvmItem:
+    """Like `check_item`, but stop before recovering the senders of an item of Ethereum transactions."""
     if len(item) > MAX_ITEM_BYTES:
         return Rejection(Reason.OVERSIZE, "item", f"has {len(item)} bytes, at most {MAX_ITEM_BYTES} are allowed")
     try:
@@ -318,7 +326,7 @@ def check_item(
                 vars(signed)["budgeted_gas"] = compute_budgeted_gas(signed.bundle, rules.securities)
             return rejection or signed
         if kind == ItemKind.EVM_BUNDLE:
-            return check_evm_item(item, rules, plaintext_marker)
+            return parse_evm_item(item, rules)
         if kind == ItemKind.DELIVER:
             delivery = decode(item, _DeliveryItem, "item").body
             return _check_delivery(delivery, rules) or delivery

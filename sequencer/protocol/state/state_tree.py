@@ -19,14 +19,13 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
-from hashlib import sha256
 from itertools import chain, islice, takewhile
 from typing import Any, TypeAlias
 
 import msgspec
 
 from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.hashing import DIGEST_BYTES, ZERO_DIGEST, Tag
+from sequencer.protocol.crypto.hashing import DIGEST_BYTES, ZERO_DIGEST, Tag, hash_prefixed
 from sequencer.protocol.primitives import Digest, StateValue
 
 MAX_BUCKET_ENTRIES = 8
@@ -62,17 +61,17 @@ _decode_bucket = msgspec.msgpack.Decoder(list[tuple[str, Any]]).decode
 @lru_cache(maxsize=KEY_PATH_CACHE_SIZE)
 def compute_key_path(key: str) -> bytes:
     """Return the 64 child indexes that lead to `key`."""
-    return hexlify(sha256(_KEY + key.encode()).digest()).translate(_HEX_VALUES)
+    return hexlify(hash_prefixed(_KEY, key.encode())).translate(_HEX_VALUES)
 
 
 def compute_bucket_digest(entries: tuple[StateEntry, ...]) -> Digest:
     """Return the digest of a bucket whose entries are sorted by key."""
-    return sha256(_BUCKET + encode(entries)).digest() if entries else ZERO_DIGEST
+    return hash_prefixed(_BUCKET, encode(entries)) if entries else ZERO_DIGEST
 
 
 def compute_branch_digest(child_digests: Iterable[Digest]) -> Digest:
     """Return the digest of a branch with these 16 children."""
-    return sha256(_NODE + b"".join(child_digests)).digest()
+    return hash_prefixed(_NODE, b"".join(child_digests))
 
 
 class StateTree:
@@ -226,7 +225,7 @@ def _update_branch(
     if may_collapse and _fits_in_bucket(copy[:-1]):
         return *_make_bucket(sorted(_gather(tuple(copy)))), replaced_bytes
     copy[-1] = bytes(digests)
-    return tuple(copy), sha256(_NODE + digests).digest(), replaced_bytes
+    return tuple(copy), hash_prefixed(_NODE, copy[-1]), replaced_bytes
 
 
 def _update_bucket(bucket: bytes, writes: list[_Write], depth: int) -> tuple[TreeNode, Digest, int]:
@@ -269,9 +268,9 @@ def _make_bucket(entries: list[StateEntry]) -> tuple[TreeNode, Digest]:
     """Encode and hash entries that are sorted by key."""
     if not entries:
         return EMPTY, ZERO_DIGEST
-    tagged = _BUCKET + encode(entries)
-    # The slice has an allocation of its exact size, whereas the encoder's result can have spare capacity.
-    return tagged[len(_BUCKET) :], sha256(tagged).digest()
+    encoded = encode(entries)
+    # The copy has an allocation of its exact size, whereas the encoder's result can have spare capacity.
+    return bytes(memoryview(encoded)), hash_prefixed(_BUCKET, encoded)
 
 
 def _gather(node: TreeNode) -> list[StateEntry]:

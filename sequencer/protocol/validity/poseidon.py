@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from sequencer.protocol.ethereum import native
+from sequencer.protocol import native
 from sequencer.protocol.primitives import Digest
 
 FIELD_ORDER = 2**64 - 2**32 + 1

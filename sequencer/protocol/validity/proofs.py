@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from sequencer.protocol import native
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.validity.keys import AGGREGATE_KEY, FOLD_KEY, FOLD_KEY_DIGEST
 

@@ -23,7 +23,6 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.binding import MARKER_GAS
-from sequencer.protocol.ethereum.native import explain_missing_rollups
 from sequencer.protocol.ethereum.state import HEAD_KEY, make_account_key, read_account, read_head
 from sequencer.protocol.ethereum.state import Account as EvmAccount
 from sequencer.protocol.ethereum.transaction import (
@@ -41,6 +40,7 @@ from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt, verify_receipt
+from sequencer.protocol.native import explain_missing_rollups
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy

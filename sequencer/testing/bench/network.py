@@ -20,7 +20,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.peer_messages import Channel
 from sequencer.sdk.abi import encode_call
@@ -230,7 +230,7 @@ def measure_verify_us(count: int = 2_000) -> float:
     times_ns = []
     for case in _make_signatures(count):
         start = time.thread_time_ns()
-        verify_ed25519(*case)
+        verify_with_libsodium(*case)
         end = time.thread_time_ns()
         clock_cost = time.thread_time_ns() - end
         times_ns.append(end - start - clock_cost)

@@ -8,9 +8,9 @@ from typing import Literal
 
 from msgspec import Struct
 
+from sequencer.protocol import native
 from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT, EXECUTOR_COUNT, NEWCOMER_COUNT
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS

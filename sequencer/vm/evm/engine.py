@@ -7,8 +7,8 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from sequencer.protocol import native
 from sequencer.protocol.errors import InvariantViolation, LocalError
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, FIRST_WRITE_GAS, SWITCH_ADDRESS, compute_alias

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.ethereum.native import require_engine
+from sequencer.protocol.native import require_engine
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.evm.vm import EvmVM

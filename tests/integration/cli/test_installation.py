@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.protocol.ethereum.native import LOAD_ERROR
+from sequencer.protocol.native import LOAD_ERROR
 from sequencer.testing.devnet.api import Devnet
 from tests.support.repository import ROOT
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.protocol.ethereum.native import REMEDY
+from sequencer.protocol.native import REMEDY
 from sequencer.testing.devnet.configs import write_homes
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.devnet import start_devnet

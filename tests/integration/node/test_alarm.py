@@ -45,7 +45,7 @@ async def test_E2_diverged_node_serves_no_results(
 ) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",))
     await cluster.start()
-    monkeypatch.setattr(node, "Driver", lambda *args: Driver(*args[:4], lambda *_: False, *args[5:]))  # type: ignore[call-arg]
+    monkeypatch.setattr(node, "Driver", lambda *args: Driver(*args[:4], lambda cases: [False] * len(cases), *args[5:]))  # type: ignore[call-arg]
     await cluster.start_full_node("rejecting")
     await cluster.transfer("val0", 1)
     await assert_serves_only_its_status(cluster.nodes["rejecting"])

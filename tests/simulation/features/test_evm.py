@@ -10,7 +10,7 @@ import pytest
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
-from sequencer.protocol.ethereum import native
+from sequencer.protocol import native
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from tests.support.tools import needs_engine

@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 import pytest
 from msgspec.structs import replace
 
+from sequencer.protocol import native
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import VerificationError
-from sequencer.protocol.ethereum import native
 from sequencer.protocol.validity import proofs
 from sequencer.protocol.validity.keys import AGGREGATE_KEY, FOLD_KEY
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, pack

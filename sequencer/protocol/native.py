@@ -1,4 +1,7 @@
-"""Load the extension module that `native/` builds. Only contracts and validity rollups need it."""
+"""Load the extension module that `native/` builds. Contracts and validity rollups need it.
+
+Hashes and signature checks use it if it has loaded. Otherwise they give the same results more slowly.
+"""
 
 from __future__ import annotations
 
