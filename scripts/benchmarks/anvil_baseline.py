@@ -1,6 +1,4 @@
-"""Compare the CPU time of an ERC-20 transfer on one saturated validator with that on anvil, which must be on PATH.
-
-    uv run python -m scripts.benchmarks.anvil_baseline [--rate N] [--json]
+"""Measure the CPU time of an ERC-20 transfer on anvil, which must be on PATH. `report` compares a validator with it.
 
 Both get the same accounts and signed transactions. anvil receives them in batches of 100 and mines a block after each.
 It has no consensus and writes nothing to disk.
@@ -8,38 +6,21 @@ It has no consensus and writes nothing to disk.
 
 from __future__ import annotations
 
-import argparse
 import statistics
 from collections.abc import Sequence
 
 import psutil
 
 from sequencer.api.contracts import load_contract
-from sequencer.cli.output import print_result
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.evm_bundle import EvmItem
 from sequencer.testing.bench import erc20
-from sequencer.testing.bench.network import bench_network, measure_verify_us
+from sequencer.testing.bench.network import measure_verify_us
 from sequencer.testing.devnet.anvil import run_l1_anvil
-from sequencer.testing.load.generator import Phase
 from sequencer.testing.rpc import call, call_batch
 
-ACCOUNTS = 2_000
 BLOCKS, BLOCK_SIZE = 30, 100
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--rate", type=int, default=2_000, help="transfers per second that saturate the validator")
-    parser.add_argument("--json", action="store_true")
-    options = parser.parse_args()
-    with bench_network("erc20", ACCOUNTS, validators=1) as network:
-        report = network.run(Phase(options.rate, 8))
-    node_v = 1e6 * report.cpu_seconds / report.load.final / report.verify_us
-    anvil_v = measure_anvil(network.genesis.rollups[0], network.keys)
-    result = {"validator_v_per_tx": node_v, "anvil_v_per_tx": anvil_v, "ratio": node_v / anvil_v}
-    print_result({name: round(value, 2) for name, value in result.items()}, options.json)
 
 
 def measure_anvil(rollup: Rollup, keys: Sequence[bytes]) -> float:
@@ -69,7 +50,3 @@ def read_cpu_seconds(pid: int) -> float:
     """Return the CPU time of a process and its children."""
     parent = psutil.Process(pid)
     return float(sum(sum(each.cpu_times()[:2]) for each in (parent, *parent.children(recursive=True))))
-
-
-if __name__ == "__main__":
-    main()

@@ -12,6 +12,7 @@ import math
 import subprocess
 import sys
 from contextlib import ExitStack
+from typing import Any
 
 from sequencer.cli.output import print_result
 from sequencer.testing.bench.network import bench_network
@@ -29,16 +30,24 @@ def main() -> int:
     parser.add_argument("--busy-loops", type=int, default=0, help="number of processes that compete for the CPU")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
+    result = measure_overload(options.peak, options.seconds, options.workload, options.busy_loops)
+    print_result(result, options.json)
+    return 1 if result["failed_checks"] else 0
 
-    with bench_network(options.workload) as network, ExitStack() as loops:
-        for _ in range(options.busy_loops):
+
+def measure_overload(
+    idle_peak: float, seconds: float, workload: str = "transfer", busy_loops: int = 0
+) -> dict[str, Any]:
+    """Return the results of an overload of `seconds`. `idle_peak` is the peak rate without busy loops."""
+    with bench_network(workload) as network, ExitStack() as loops:
+        for _ in range(busy_loops):
             # Each loop gets its own session, like a validator, because Linux may share the CPU by session.
             loop = loops.enter_context(subprocess.Popen([sys.executable, "-c", BUSY_LOOP], start_new_session=True))
             loops.callback(loop.kill)
-        probes = network.run(Phase(options.peak, options.seconds)).phases if options.busy_loops else []
-        peak = probes[0].final_per_s if probes else options.peak
+        probes = network.run(Phase(idle_peak, seconds)).phases if busy_loops else []
+        peak = probes[0].final_per_s if probes else idle_peak
         normal = Phase(peak / 2, 5)
-        report = network.run(normal, Phase(3 * options.peak, options.seconds), normal, normal)
+        report = network.run(normal, Phase(3 * idle_peak, seconds), normal, normal)
 
     before, overload, _, after = report.phases
     p50_before, p50_after = before.get_latency_ms(50), after.get_latency_ms(50)
@@ -49,9 +58,9 @@ def main() -> int:
         "outcomes": all(phase.is_clean for phase in phases),
         "recovery": not after.rejected and (p50_after or math.inf) <= 1.5 * (p50_before or 0),
     }
-    result = {
+    return {
         **overload.to_json(),
-        "pct_of_peak": round(100 * overload.final_per_s / options.peak, 1),
+        "pct_of_peak": round(100 * overload.final_per_s / idle_peak, 1),
         "busy_peak_per_s": peak if probes else None,
         "pct_of_busy_peak": round(100 * overload.final_per_s / peak, 1) if probes else None,
         "p50_before_ms": p50_before,
@@ -64,8 +73,6 @@ def main() -> int:
         "mismatches": [mismatch for phase in phases for mismatch in phase.mismatches],
         "failed_checks": [name for name, passed in checks.items() if not passed],
     }
-    print_result(result, options.json)
-    return 0 if all(checks.values()) else 1
 
 
 if __name__ == "__main__":

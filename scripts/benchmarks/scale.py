@@ -30,6 +30,7 @@ from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, e
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.protocol.primitives import Digest, Height, Instant
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.testing.bench.chart import draw_series
 from sequencer.testing.bench.network import measure_verify_us
 from sequencer.testing.simulation.fault_free import FaultFreeNetwork
 from sequencer.testing.simulation.latency import get_delay_us
@@ -77,7 +78,7 @@ def simulate(validators: int, seconds: float | None = None, rate: float = RATE_P
     """Measure for `seconds` of simulated time. The default is shorter for a larger network, to save CPU time."""
     gc.disable()  # A collection would traverse all replicas and be charged to one.
     try:
-        return _ScaleRun(validators, seconds or min(20, 200 / validators), rate).run()
+        return _ScaleRun(validators, seconds or max(1.6, 80 / validators), rate).run()
     finally:
         gc.enable()
 
@@ -206,6 +207,18 @@ def _describe(cost: Cost, verify_us: float) -> dict[str, float]:
         "Verifications": cost.verifications,
         "CPU in V": cost.cpu_us / verify_us,
     }
+
+
+def draw_results(results: Sequence[ScaleResult]) -> str:
+    """Return an SVG of the costs divided by the number of validators, in which linear growth is a level line."""
+    costs = [{**_describe(each.total, each.verify_us), "Bytes / 100": each.total.bytes / 100} for each in results]
+    series = {
+        name: [cost[name] / each.validators for cost, each in zip(costs, results, strict=True)]
+        for name in ("Messages", "Verifications", "CPU in V", "Bytes / 100")
+    }
+    title = "A validator's cost per block, divided by the number of validators"
+    subtitle = "Simulated in ten regions, with every lane in use. A level line means linear growth."
+    return draw_series(title, subtitle, "Validators", "", [each.validators for each in results], series)
 
 
 def main() -> None:

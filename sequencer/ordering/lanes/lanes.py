@@ -285,13 +285,14 @@ class Lanes:
         self._verify_have(have)
         for late in have.late:
             self._reputation.on_complaint(peer, late)
-        own_held = 0
+        own_held, state = 0, self._state
         for entry in have.entries:
-            if entry.position > self._state.lanes[entry.lane].floor.position:
+            if entry.position > state.lanes[entry.lane].floor.position:
                 # mutant: fetch_on_have
                 tip = Tip(entry.position, entry.digest)
-                self.output.availability_changed |= self._state.haves[entry.lane].record(peer, tip)
-                self._state.fork_detector.inspect_have(entry.lane, entry.position, entry.digest)
+                if state.haves[entry.lane].record(peer, tip):
+                    self.output.availability_changed = True
+                state.fork_detector.inspect_have(entry.lane, entry.position, entry.digest)
             if entry.lane == self._own_index:
                 own_held = entry.position
         if self.own is not None and self._own_index is not None:
@@ -367,7 +368,7 @@ class Lanes:
             raise PeerError(
                 f"HAVE reports {len(have.delivered)} lanes, expected {len(self._state.lanes)}", check="have.delivered"
             )
-        if any(lane >= len(self._state.lanes) for lane in (*(entry.lane for entry in have.entries), *have.late)):
+        if max((0, *[entry.lane for entry in have.entries], *have.late)) >= len(self._state.lanes):
             raise PeerError("HAVE names a lane that does not exist", check="have.lane")
 
     def _log(self, batch: Batch) -> None:

@@ -1,10 +1,10 @@
-"""Draw the latency of a sweep's steps against their throughput, as a self-contained SVG."""
+"""Draw measurements, such as the latency of a sweep's steps against their throughput, as self-contained SVGs."""
 
 from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from html import escape
 
 from sequencer.testing.bench.network import BenchReport
@@ -13,47 +13,61 @@ from sequencer.testing.bench.sweep import find_peak, is_sustained
 WIDTH, HEIGHT = 720, 420
 LEFT, RIGHT, TOP, BOTTOM = 76, 684, 84, 364
 """The edges of the plot area."""
-COLOUR_BY_PERCENTILE = {50: "#0969da", 99: "#bc4c00"}
+COLOURS = ("#0969da", "#bc4c00", "#1a7f37", "#8250df")
+COLOUR_BY_PERCENTILE = {50: COLOURS[0], 99: COLOURS[1]}
 INK, MUTED, GRID = "#1f2328", "#59636e", "#e1e4e8"
 ROUND_NUMBERS: list[int] = [digit * 10**power for power in range(9) for digit in (1, 2, 5)]
 
 
+class _Axes:
+    """A linear x axis from 0 and a logarithmic y axis, with round limits that include all points."""
+
+    def __init__(self, xs: Sequence[float], ys: Sequence[float]) -> None:
+        highest = max(xs, default=1)
+        self._x_step = next(number for number in ROUND_NUMBERS if 8 * number > highest)
+        self._x_max = self._x_step * (int(highest / self._x_step) + 1)
+        self._y_min = max(number for number in ROUND_NUMBERS if number <= max(1, min(ys, default=1)))
+        self._y_max = min(number for number in ROUND_NUMBERS if number > max([1, *ys]))
+
+    def to_x(self, value: float) -> int:
+        return round(LEFT + (RIGHT - LEFT) * value / self._x_max)
+
+    def to_y(self, value: float) -> int:
+        return round(BOTTOM - (BOTTOM - TOP) * math.log(max(1, value) / self._y_min, self._y_max / self._y_min))
+
+    def draw(self, title: str, subtitle: str, x_title: str, y_unit: str) -> list[str]:
+        """Return the start of an SVG, with its titles and grid."""
+        size = f'width="{WIDTH}" height="{HEIGHT}"'
+        parts = [
+            f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {WIDTH} {HEIGHT}">',
+            f'<rect {size} fill="white"/>',
+            draw_text(LEFT, 28, title, "start", INK, size=16),
+            draw_text(LEFT, 49, subtitle, "start"),
+            draw_text((LEFT + RIGHT) // 2, HEIGHT - 12, x_title, "middle", INK),
+        ]
+        for value in range(0, self._x_max + 1, self._x_step):
+            x = self.to_x(value)
+            parts += [draw_line([(x, TOP), (x, BOTTOM)]), draw_text(x, BOTTOM + 20, f"{value:,}")]
+        for value in ROUND_NUMBERS[ROUND_NUMBERS.index(self._y_min) : ROUND_NUMBERS.index(self._y_max) + 1]:
+            y = self.to_y(value)
+            parts += [draw_line([(LEFT, y), (RIGHT, y)]), draw_text(LEFT - 8, y + 4, f"{value:,} {y_unit}", "end")]
+        return parts
+
+
 def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
-    """Return the SVG. Lines join the sustained steps, other steps are hollow, and the latency axis is logarithmic."""
+    """Return the SVG of a sweep. Lines join the sustained steps, and other steps are hollow."""
     loads = sorted((step.load for step in steps if step.load.final), key=lambda load: load.rate)
-    series = {p: [max(1, load.get_latency_ms(p) or 0) for load in loads] for p in COLOUR_BY_PERCENTILE}
-    max_rate = max((load.final_per_s for load in loads), default=1)
-    x_step = next(number for number in ROUND_NUMBERS if 8 * number > max_rate)
-    x_max = x_step * (int(max_rate / x_step) + 1)
-    y_min = max(number for number in ROUND_NUMBERS if number <= min(series[50], default=1))
-    y_max = min(number for number in ROUND_NUMBERS if number > max(series[99], default=1))
-
-    def to_x(rate: float) -> int:
-        return round(LEFT + (RIGHT - LEFT) * rate / x_max)
-
-    def to_y(latency_ms: float) -> int:
-        return round(BOTTOM - (BOTTOM - TOP) * math.log(latency_ms / y_min, y_max / y_min))
-
-    verify_us = statistics.median(step.verify_us for step in steps)
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}">',
-        f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>',
-        draw_text(LEFT, 28, f"{unit}: latency to a verified certificate", "start", INK, size=16),
-        draw_text(LEFT, 49, f"{setup}, fsync, V = {verify_us:.0f} µs", "start"),
-        draw_text((LEFT + RIGHT) // 2, HEIGHT - 12, f"{unit} final per second", "middle", INK),
-    ]
-    for rate in range(0, x_max + 1, x_step):
-        parts += [draw_line([(to_x(rate), TOP), (to_x(rate), BOTTOM)]), draw_text(to_x(rate), BOTTOM + 20, f"{rate:,}")]
-    for latency in ROUND_NUMBERS[ROUND_NUMBERS.index(y_min) : ROUND_NUMBERS.index(y_max) + 1]:
-        y = to_y(latency)
-        parts += [draw_line([(LEFT, y), (RIGHT, y)]), draw_text(LEFT - 8, y + 4, f"{latency:,} ms", "end")]
+    series = {p: [load.get_latency_ms(p) or 0 for load in loads] for p in COLOUR_BY_PERCENTILE}
+    axes = _Axes([load.final_per_s for load in loads], series[50] + series[99])
+    subtitle = f"{setup}, fsync, V = {statistics.median(step.verify_us for step in steps):.0f} µs"
+    parts = axes.draw(f"{unit}: latency to a verified certificate", subtitle, f"{unit} final per second", "ms")
     if peak := find_peak(steps):
-        x, label = to_x(peak.load.final_per_s), f"peak {peak.load.final_per_s:,.0f}"
+        x, label = axes.to_x(peak.load.final_per_s), f"peak {peak.load.final_per_s:,.0f}"
         parts += [draw_line([(x, TOP), (x, BOTTOM)], MUTED), draw_text(x, TOP - 7, label, colour=INK)]
     legend_x = RIGHT - 190
     for percentile, colour in COLOUR_BY_PERCENTILE.items():
         points = [
-            (to_x(load.final_per_s), to_y(latency_ms), is_sustained(load))
+            (axes.to_x(load.final_per_s), axes.to_y(latency_ms), is_sustained(load))
             for load, latency_ms in zip(loads, series[percentile], strict=True)
         ]
         parts.append(draw_line([(x, y) for x, y, sustained in points if sustained], colour, width=2))
@@ -61,6 +75,20 @@ def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
         parts += [_dot(legend_x, 45, colour, True), draw_text(legend_x + 10, 49, f"p{percentile}", "start")]
         legend_x += 56
     parts += [_dot(legend_x, 45, MUTED, False), draw_text(legend_x + 10, 49, "overloaded", "start")]
+    return "\n".join([*parts, "</svg>\n"])
+
+
+def draw_series(
+    title: str, subtitle: str, x_title: str, y_unit: str, xs: Sequence[float], series: Mapping[str, Sequence[float]]
+) -> str:
+    """Return an SVG with one line for each of up to four named series, which have one value for each of `xs`."""
+    axes = _Axes(xs, [y for ys in series.values() for y in ys])
+    parts, legend_x = axes.draw(title, subtitle, x_title, y_unit), LEFT + 4
+    for index, (name, ys) in enumerate(series.items()):
+        points, colour = [(axes.to_x(x), axes.to_y(y)) for x, y in zip(xs, ys, strict=True)], COLOURS[index]
+        parts += [draw_line(points, colour, width=2), *(_dot(x, y, colour, True) for x, y in points)]
+        parts += [_dot(legend_x, 66, colour, True), draw_text(legend_x + 10, 70, name, "start")]
+        legend_x += 32 + 7 * len(name)
     return "\n".join([*parts, "</svg>\n"])
 
 

@@ -33,6 +33,8 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 LISTEN_TIMEOUT_SECONDS = 60
 READY_TIMEOUT_SECONDS = 60
 """Time allowed for the first block once all nodes are listening."""
+NODES_PER_TIMEOUT = 8
+"""Both timeouts grow in proportion for more nodes than this, because the nodes share the processors."""
 STOP_TIMEOUT_SECONDS = 5
 """Grace period between SIGTERM and SIGKILL."""
 ACKNOWLEDGEMENT_SECONDS = 5
@@ -224,10 +226,10 @@ def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: 
         os._exit(status)
 
 
-async def wait_until_listening(child: NodeProcess) -> None:
+async def wait_until_listening(child: NodeProcess, max_seconds: float = LISTEN_TIMEOUT_SECONDS) -> None:
     """Wait for the startup report and set `child.rpc`. Raise `DevnetError` if the node fails to start."""
     report: dict[str, str] = {}
-    with trio.move_on_after(LISTEN_TIMEOUT_SECONDS):
+    with trio.move_on_after(max_seconds):
         report = await child.read_startup_report()
     if "rpc" not in report:
         raise DevnetError(
@@ -246,9 +248,10 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
     Raises:
         DevnetError: A node failed to start, exited or took too long.
     """
+    scale = max(1, len(children) / NODES_PER_TIMEOUT)
     async with trio.open_nursery() as nursery:
         for child in children:
-            nursery.start_soon(wait_until_listening, child)
+            nursery.start_soon(wait_until_listening, child, scale * LISTEN_TIMEOUT_SECONDS)
 
     async def wait_for(child: NodeProcess) -> int:
         async with Endpoint(child.rpc) as node:
@@ -260,10 +263,10 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
                         return status.height
                 await trio.sleep(POLL_SECONDS)
 
-    with trio.move_on_after(READY_TIMEOUT_SECONDS):
+    with trio.move_on_after(scale * READY_TIMEOUT_SECONDS):
         return max([await wait_for(child) for child in children if child.name not in byzantine], default=0)
     logs = children[0].home.parent / "*" / LOG_FILE
-    raise DevnetError(f"the network is not ready after {READY_TIMEOUT_SECONDS} s; see {logs}", "timeout")
+    raise DevnetError(f"the network is not ready after {scale * READY_TIMEOUT_SECONDS:.0f} s; see {logs}", "timeout")
 
 
 def require_running(children: Sequence[NodeProcess]) -> None:

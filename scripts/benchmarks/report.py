@@ -1,0 +1,237 @@
+"""Make the measurements and plots of docs/benchmarks.md. All sections take about twelve minutes on two idle cores.
+
+    uv run python -m scripts.benchmarks.report [SECTION ...]
+
+Each section prints Markdown tables and saves them in the output directory as soon as it ends. report.md joins the
+latest tables of all sections, so a section can be repeated alone. The exit status is 1 if a section has failed, an
+outcome is missing or unexpected, or a check of the overload has failed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+import traceback
+from collections.abc import Callable, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+
+from scripts.benchmarks import scale
+from scripts.benchmarks.anvil_baseline import measure_anvil
+from scripts.benchmarks.overload import measure_overload
+from scripts.benchmarks.tables import Row, format_table
+from sequencer.cli.output import print_diagnostic
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.bench.chart import draw_chart, draw_series
+from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
+from sequencer.testing.bench.sweep import find_peak, run_sweep
+from sequencer.testing.devnet.anvil import find_anvil
+from sequencer.testing.load.generator import Phase
+
+ROOT = Path(__file__).parents[2]
+SIZES = (4, 7, 10, 16)
+FEW_ACCOUNTS = 2_000
+"""For the sections that do not depend on the size of the state, because a large genesis delays the start."""
+WARM_UP_RATE, WARM_UP_SECONDS = 20, 1
+SWEEP_STEPS, STEP_SECONDS = 6, 8
+SATURATION_FACTOR = 2
+"""The offered load that saturates a network, relative to the highest throughput of its sweep."""
+PEAK_FILE = "peak.txt"
+
+LOAD = {
+    "Offered/s": "rate",
+    "Seconds": "seconds",
+    "Final/s": "final_per_s",
+    "p50 in ms": "p50_ms",
+    "p99 in ms": "p99_ms",
+}
+PER_TRANSACTION = {"CPU each in V": "cpu_v_per_tx", "Blocks/s": "blocks_per_s"}
+PER_BLOCK = {
+    "Blocks/s": "blocks_per_s",
+    "CPU per block in V": "cpu_v_per_block",
+    "Messages per block": "messages_per_block",
+    "Syncs per block": "syncs_per_block",
+}
+COMMON = {"Unknown": "unknown", "Memory in MB": "rss_mb", "V in µs": "verify_us"}
+
+
+@dataclass(slots=True)
+class Session:
+    """The settings of one invocation, and the problems that it has found."""
+
+    output: Path
+    plots: Path
+    time_scale: float = 1
+    sizes: Sequence[int] = SIZES
+    simulated_sizes: Sequence[int] = scale.SIZES
+    problems: list[str] = field(default_factory=list)
+
+    def run(self, network: BenchNetwork, rate: float, seconds: float) -> BenchReport:
+        """Measure one rate. The first load on a network is preceded by a warm-up."""
+        if not network.generator.tracker.height:
+            network.run(Phase(WARM_UP_RATE, WARM_UP_SECONDS))
+        report = network.run(Phase(rate, seconds * self.time_scale))
+        load = report.load
+        print_diagnostic(f"  offered {rate:g}/s, final {load.final_per_s:g}/s, p50 {load.get_latency_ms(50)} ms")
+        if not load.is_clean:
+            self.problems.append(f"at {rate:g} per second, {load.unknown} unknown outcomes and {load.mismatches}")
+        return report
+
+    def saturate(self, validators: int, first_rate: float, seconds: float) -> list[BenchReport]:
+        """Return the steps of a sweep with transfers, followed by a run of `seconds` above the capacity."""
+        with bench_network(validators=validators) as network:
+            sweep = run_sweep(
+                lambda phase: self.run(network, phase.rate, phase.seconds), Phase(first_rate, STEP_SECONDS)
+            )
+            steps = list(islice(sweep, SWEEP_STEPS))
+            highest = max(step.load.final_per_s for step in steps)
+            return [*steps, self.run(network, round(SATURATION_FACTOR * max(highest, first_rate)), seconds)]
+
+
+def describe(report: BenchReport, costs: dict[str, str]) -> Row:
+    """Return a run's row, with the given columns for its costs."""
+    fields = report.to_json()
+    return {title: fields.get(name) for title, name in (LOAD | costs | COMMON).items()}
+
+
+def describe_saturation(runs: Sequence[BenchReport]) -> str:
+    """Return the table of a result of `Session.saturate`."""
+    *steps, saturated = runs
+    peak = find_peak(steps)
+    named = [("Peak" if step is peak else "Step", step) for step in sorted(steps, key=lambda step: step.load.rate)]
+    return format_table(
+        [{"Run": name, **describe(run, PER_TRANSACTION)} for name, run in (*named, ("Saturated", saturated))]
+    )
+
+
+def measure_light_load(session: Session) -> str:
+    """Transfers at low rates on four validators."""
+    with bench_network() as network:
+        return format_table([describe(session.run(network, rate, 12), PER_BLOCK) for rate in (5, 50)])
+
+
+def measure_data(session: Session) -> str:
+    """512-byte data entries on four validators."""
+    with bench_network("data") as network:
+        runs = [session.run(network, rate, 10) for rate in (1_000, 3_000, 15_000)]
+    return format_table([{**describe(run, PER_TRANSACTION), "Rejected": run.load.rejected} for run in runs])
+
+
+def measure_saturation(session: Session) -> str:
+    """Transfers up to saturation on four validators."""
+    runs = session.saturate(4, 200, 20)
+    chart = draw_chart(runs[:-1], "Transfers", f"4 validators, {DEFAULT_ACCOUNTS:,} accounts")
+    (session.plots / "latency-throughput.svg").write_text(chart)
+    (session.output / PEAK_FILE).unlink(missing_ok=True)
+    if peak := find_peak(runs[:-1]):
+        (session.output / PEAK_FILE).write_text(f"{peak.load.final_per_s}\n")
+    return describe_saturation(runs)
+
+
+def measure_three_times_the_peak(session: Session) -> str:
+    """Three times the peak on four validators."""
+    if not (path := session.output / PEAK_FILE).exists():
+        raise LocalError(f"the peak is unknown; run the section saturation first, or write the rate to {path}")
+    result = measure_overload(float(path.read_text()), 15 * session.time_scale)
+    session.problems += [f"the overload failed the check of its {check}" for check in result["failed_checks"]]
+    columns = LOAD | {"% of the peak": "pct_of_peak", "p50 before": "p50_before_ms", "p50 afterwards": "p50_after_ms"}
+    columns |= COMMON | {"Unknown": "unknown_in_all_phases"}
+    return format_table([{title: result[name] for title, name in columns.items()}])
+
+
+def measure_one_validator(session: Session) -> str:
+    """Transfers up to saturation on one validator."""
+    return describe_saturation(session.saturate(1, 1_500, 10))
+
+
+def measure_sizes(session: Session) -> str:
+    """50 transfers per second on networks of several sizes."""
+    runs = []
+    for size in session.sizes:
+        with bench_network("transfer", FEW_ACCOUNTS, size) as network:
+            runs.append(session.run(network, 50, 10))
+    series = {f"p{each}": [run.load.get_latency_ms(each) or 0 for run in runs] for each in (50, 99)}
+    subtitle = f"50 transfers per second, fsync, all validators on {os.cpu_count()} cores"
+    chart = draw_series("Latency to a verified certificate", subtitle, "Validators", "ms", session.sizes, series)
+    (session.plots / "latency-validators.svg").write_text(chart)
+    return format_table(
+        [{"Validators": size, **describe(run, PER_BLOCK)} for size, run in zip(session.sizes, runs, strict=True)]
+    )
+
+
+def measure_evm(session: Session) -> str:
+    """ERC-20 transfers on saturated validators and on anvil."""
+    find_anvil()
+    rows: list[Row] = []
+    for name, size, rate in (("Four validators", 4, 1_200), ("One validator", 1, 3_000)):
+        with bench_network("erc20", FEW_ACCOUNTS, size) as network:
+            rows.append({"Node": name, **describe(session.run(network, rate, 8), PER_TRANSACTION)})
+    rows.append({"Node": "anvil", "CPU each in V": measure_anvil(network.genesis.rollups[0], network.keys)})
+    return format_table(rows)
+
+
+def measure_simulation(session: Session) -> str:
+    """Simulated networks in ten regions, with costs per block and validator."""
+    with ProcessPoolExecutor(2) as pool:  # The largest network takes longer than all others together.
+        results = list(pool.map(scale.simulate, sorted(session.simulated_sizes, reverse=True)))[::-1]
+    (session.plots / "cost-validators.svg").write_text(scale.draw_results(results))
+    return scale.format_results(results)
+
+
+SECTIONS: dict[str, Callable[[Session], str]] = {
+    "light": measure_light_load,
+    "data": measure_data,
+    "saturation": measure_saturation,
+    "overload": measure_three_times_the_peak,
+    "single": measure_one_validator,
+    "sizes": measure_sizes,
+    "evm": measure_evm,
+    "simulation": measure_simulation,
+}
+
+
+def run_sections(session: Session, names: Sequence[str]) -> None:
+    """Run and save each section. One that fails is recorded as a problem, and its earlier tables are kept."""
+    for directory in (session.output, session.plots):
+        directory.mkdir(parents=True, exist_ok=True)
+    for name in names:
+        print_diagnostic(f"{name}:")
+        start = time.monotonic()
+        try:
+            text = f"## {(SECTIONS[name].__doc__ or name).rstrip('.')}\n\n{SECTIONS[name](session)}\n"
+        except Exception:  # noqa: BLE001 # The later sections are independent of this one.
+            session.problems.append(f"the section {name} failed: {traceback.format_exc()}")
+            print_diagnostic(session.problems[-1], "red")
+            continue
+        (session.output / f"{name}.md").write_text(text)
+        saved = (session.output / f"{each}.md" for each in SECTIONS)
+        (session.output / "report.md").write_text("\n".join(path.read_text() for path in saved if path.exists()))
+        print_diagnostic(f"  took {time.monotonic() - start:.0f} s")
+        print(text, flush=True)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("sections", nargs="*", metavar="SECTION", help=f"any of {', '.join(SECTIONS)} (default: all)")
+    parser.add_argument("--output", type=Path, default=ROOT / "benchmark-report", help="directory for the tables")
+    parser.add_argument("--plots", type=Path, default=ROOT / "docs", help="directory for the plots")
+    parser.add_argument("--time-scale", type=float, default=1, help="factor for the duration of each real load")
+    parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, metavar="N", help="numbers of real validators")
+    parser.add_argument("--simulated-sizes", type=int, nargs="+", default=scale.SIZES, metavar="N")
+    options = parser.parse_args()
+    if unknown := set(options.sections) - set(SECTIONS):
+        parser.error(f"unknown section {min(unknown)!r}; choose from {', '.join(SECTIONS)}")
+    os.environ["PATH"] += f"{os.pathsep}{ROOT / 'node_modules' / '.bin'}"  # `npm install` puts anvil there.
+    session = Session(options.output, options.plots, options.time_scale, options.sizes, options.simulated_sizes)
+    run_sections(session, options.sections or list(SECTIONS))
+    for problem in session.problems:
+        print_diagnostic(problem, "red")
+    return 1 if session.problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
