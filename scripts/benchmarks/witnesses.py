@@ -23,7 +23,6 @@ from sequencer.protocol.ethereum.transaction import SET_CODE
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.steps import Step, Void
-from sequencer.protocol.state.state_tree import compute_key_path
 from sequencer.protocol.state.witness import measure_witness
 from sequencer.sdk.abi import encode_call
 from sequencer.vm.steps import make_witness, replay_step
@@ -93,7 +92,6 @@ def measure_worst() -> list[Measurement]:
 def measure(name: str, rollup: SecuredRollup, step: Step) -> Measurement:
     """Replay a step without applying it."""
     witness, slices = make_witness(rollup.vm, rollup.state, step), list[float]()
-    compute_key_path.cache_clear()  # A validator has never seen these keys.
     replay = replay_step(rollup.vm, rollup.state.root, witness, step)
     while True:
         start = process_time()

@@ -86,10 +86,15 @@ def map_gas_used(executed: ExecutedBlock) -> dict[bytes, int]:
     return {each.raw: each.gas_used for sealed in executed.evm_blocks for each in sealed.transactions}
 
 
-def list_evm_senders(executed: ExecutedBlock) -> list[ChannelKey]:
-    """Return the accounts whose nonces the block has used. Those of a mixed bundle belong to none of its items."""
+def list_touched_channels(items: Sequence[ClientItem], executed: ExecutedBlock) -> list[ChannelKey]:
+    """Return the channels whose sequence numbers the block may have used, with repetitions."""
     embedded = (sealed for sealed in executed.evm_blocks if not sealed.is_external)
-    return [(make_evm_account(sealed.rollup, each.sender), 0) for sealed in embedded for each in sealed.transactions]
+    return [
+        *[key for item in items for key, _ in item.nonces],
+        *[key for item in items for key in item.authorities],
+        # The senders of a mixed bundle's transactions belong to none of the items.
+        *[(make_evm_account(sealed.rollup, each.sender), 0) for sealed in embedded for each in sealed.transactions],
+    ]
 
 
 def find_capacity_rejections(executed: ExecutedBlock) -> frozenset[Digest]:

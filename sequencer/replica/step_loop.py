@@ -22,7 +22,7 @@ from sequencer.replica.pipeline import (
     FinishedBlock,
     classify_items,
     find_capacity_rejections,
-    list_evm_senders,
+    list_touched_channels,
     map_consumed_sequences,
     map_gas_used,
 )
@@ -208,11 +208,9 @@ class StepLoop:
             if isinstance(checked, ClientItem)
         ]
         submitted = [checked for checked in items if isinstance(checked, ClientItem)]
-        touched = dict.fromkeys(key for checked in submitted for key, _ in checked.nonces)
-        touched.update((key, None) for checked in submitted for key in checked.authorities)
-        touched.update(dict.fromkeys(list_evm_senders(done.executed)))
-        if any(isinstance(checked, SignedBundle) and checked.bundle.is_control for checked in submitted):
-            touched.update(dict.fromkeys(self._services.mempool.evict_rewound()))
+        touched = list_touched_channels(submitted, done.executed)
+        if self._epoch.config.genesis.is_development and any(map(_is_control, submitted)):
+            touched += self._services.mempool.evict_rewound()
         consumers, over_capacity = map_consumed_sequences(items, done.executed), find_capacity_rejections(done.executed)
         self._services.mempool.on_executed(
             touched, own, self._epoch.engine.height, now, consumers, over_capacity, map_gas_used(done.executed)
@@ -264,3 +262,7 @@ class StepLoop:
 def _is_first_round_vote(effect: out.Effect) -> bool:
     message = effect.message if isinstance(effect, out.Broadcast) else None
     return isinstance(message, Vote) and message.kind is not VoteKind.FINALIZE
+
+
+def _is_control(item: ClientItem) -> bool:
+    return isinstance(item, SignedBundle) and item.bundle.is_control

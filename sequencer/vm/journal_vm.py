@@ -48,7 +48,7 @@ class JournalVM:
         return self._journal.get_writes_since(checkpoint)
 
     def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
-        return sum(self._journal.list_growth_since(checkpoint, keys))
+        return self._journal.get_growth_since(checkpoint, keys)
 
     def apply_writes(self, writes: Writes) -> None:
         for key, value in writes.items():

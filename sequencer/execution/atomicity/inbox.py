@@ -68,7 +68,7 @@ def return_deposit(system: Journal, deposit: Deposit) -> None:
     """Let the sender of a deposit with a bad destination withdraw it (B5)."""
     checkpoint = system.checkpoint()
     system.add(make_withdrawn_key(deposit.sender), deposit.gwei)
-    system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)))
+    system.add(SYSTEM_SIZE_KEY, system.get_growth_since(checkpoint))
 
 
 def make_forced_key(bundle_id: Digest) -> str:

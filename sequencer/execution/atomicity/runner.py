@@ -38,18 +38,17 @@ class TentativeRun(Struct, frozen=True):
 
     evaluation: Evaluation
     vms: Mapping[RollupId, VM]
-    checkpoints: list[int]
+    checkpoints: Mapping[RollupId, int]
 
     def measure_growth(self) -> dict[RollupId, Growth]:
         """Return the bytes that the run added to the state of each rollup in `vms` (A28)."""
-        starts = zip(self.vms.items(), self.checkpoints, strict=True)
-        return {rollup: measure_growth(vm, start) for (rollup, vm), start in starts}
+        return {rollup: measure_growth(vm, self.checkpoints[rollup]) for rollup, vm in self.vms.items()}
 
     def revert(self) -> None:
         """Undo the run on every rollup."""
         # mutant: abort_skips_a_rollup
-        for vm, checkpoint in zip(self.vms.values(), self.checkpoints, strict=True):
-            vm.revert(checkpoint)
+        for rollup, checkpoint in self.checkpoints.items():
+            self.vms[rollup].revert(checkpoint)
 
 
 class BundleRunner:
@@ -143,10 +142,10 @@ class BundleRunner:
     def _run_rollups(
         self, bundle: Bundle, rollups: Iterable[RollupId], block: BlockContext, known_outputs: Mapping[int, Outputs]
     ) -> TentativeRun:
-        vms, checkpoints = {}, []
+        vms, checkpoints = {}, {}
         for rollup in rollups:
             vm = vms[rollup] = self._vms[rollup]
-            checkpoints.append(vm.checkpoint())
+            checkpoints[rollup] = vm.checkpoint()
         return TentativeRun(evaluate(bundle, vms, block, known_outputs), vms, checkpoints)
 
     def commit(self, item: PendingItem, bundle: Bundle, run: TentativeRun | None) -> list[Outputs | None]:

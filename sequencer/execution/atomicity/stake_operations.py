@@ -122,4 +122,4 @@ def pay_out_unbonded(system: Journal, block: BlockContext, rules: StakingRules) 
     for account, amount, freed_bytes in release_stakes(system, block, rules):
         checkpoint = system.checkpoint()
         system.add(make_fee_balance_key(account), amount)
-        system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)) - freed_bytes)
+        system.add(SYSTEM_SIZE_KEY, system.get_growth_since(checkpoint) - freed_bytes)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
 from sequencer.execution.staking import ledger
@@ -48,6 +49,7 @@ SMALL_WITHDRAWAL_DIVISOR = 16
 """Smaller withdrawals cost almost nothing, so they are exits only until a quota is exceeded by this part of it."""
 _WITHDRAWAL_SLOT_PREFIX = f"s/{WITHDRAWALS_ADDRESS.hex()}/"
 _COINBASE_KEY = make_account_key(COINBASE)
+_get_total: Callable[[Growth], int] = attrgetter("total")
 
 Quotas: TypeAlias = Mapping[RollupId, int]
 """The quota of each namespace that every node holds, in bytes."""
@@ -63,11 +65,14 @@ class Growth(NamedTuple):
     """Another part of it, which needs no room unless the quota is far exceeded."""
 
 
+NO_GROWTH = Growth()
+
+
 def measure_growth(vm: VM, checkpoint: int) -> Growth:
     """Return what the writes since the checkpoint have added to a namespace."""
     total = vm.get_growth_since(checkpoint)
     if total <= 0:
-        return Growth(total)
+        return Growth(total) if total else NO_GROWTH
     is_evm, writes = isinstance(vm, EvmVM), vm.get_writes_since(checkpoint)
     prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
     # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
@@ -81,7 +86,7 @@ def measure_growth(vm: VM, checkpoint: int) -> Growth:
 
 def sum_growth(growth: Mapping[RollupId, Growth]) -> int:
     """Return the net growth of all namespaces, which determines the state fee."""
-    return sum(each.total for each in growth.values())
+    return sum(map(_get_total, growth.values()))
 
 
 def find_full_namespace(system: Journal, growth: Mapping[RollupId, Growth], quotas: Quotas) -> RollupId | None:

@@ -80,6 +80,8 @@ class ExecutedState:
         """The rollups whose execution client contradicts a committed block (A38)."""
         self._history = VersionHistory(version)
         self._latest = version
+        self._system = Journal(version.system)
+        """Never written. It caches reads, because admitting a transaction reads its payer's keys several times."""
         self._window = OutcomeWindow()
         for height in decided:
             self._window.append(height)
@@ -103,7 +105,7 @@ class ExecutedState:
         for each in decided:
             self._explanations.add(each)
         self._history.append(version)
-        self._latest, self._admission_runner = version, None
+        self._latest, self._system, self._admission_runner = version, Journal(version.system), None
         self._window.append(decided_height)
 
     @property
@@ -163,7 +165,7 @@ class ExecutedState:
 
     def is_suspended(self, rollup: RollupId) -> bool:
         """Return whether the rollup missed a deadline, so that new bundles on it abort immediately (A13)."""
-        return self._get_system_amount(system_state.make_suspended_key(rollup)) > 0
+        return self._system.get_amount(system_state.make_suspended_key(rollup)) > 0
 
     def make_security_context(self, rollup: RollupId) -> RollupContext:
         """Return a secured rollup as the next block would find it. Nothing that is written there affects the engine."""
@@ -222,7 +224,7 @@ class ExecutedState:
 
     def get_certified_height(self, rollup: RollupId) -> Height:
         """Return the height of an external rollup's latest certified roots, or 0 if there are none."""
-        return self._get_system_amount(system_state.make_certified_key(rollup))
+        return self._system.get_amount(system_state.make_certified_key(rollup))
 
     def get_committed_entry(self, rollup: RollupId) -> ExecutionEntry:
         """Return the rollup's entry under `exec_root`. For an external rollup, it has the last certified roots."""
@@ -267,15 +269,15 @@ class ExecutedState:
         if len(payer) == EVM_ACCOUNT_BYTES:
             rollup, address = split_evm_account(payer)
             return read_account(self._latest.states[rollup], address).nonce
-        return self._get_system_amount(make_sequence_key(payer, channel))
+        return self._system.get_amount(make_sequence_key(payer, channel))
 
     def get_fee_balance(self, payer: Address) -> int:
         """Return the amount that the payer has available for fees."""
-        return self._get_system_amount(make_fee_balance_key(payer))
+        return self._system.get_amount(make_fee_balance_key(payer))
 
     def get_state_bytes(self, namespace: RollupId) -> int:
         """Return the size that counts towards the quota of the system state or of an embedded rollup (A28)."""
-        return self._get_system_amount(make_size_key(namespace))
+        return self._system.get_amount(make_size_key(namespace))
 
     def check_admission(
         self, bundle: Bundle, height: Height, expected_sequence: int, pending_fees: int
@@ -288,7 +290,7 @@ class ExecutedState:
         rejection = system_state.check_admission(
             bundle, height, expected_sequence, self.get_fee_balance(bundle.payer), fee
         )
-        return rejection or check_prepaid_room(bundle, self._get_system_amount, self._config.state_quotas)
+        return rejection or check_prepaid_room(bundle, self._system.get_amount, self._config.state_quotas)
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
         """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
@@ -319,7 +321,7 @@ class ExecutedState:
             if not settings.is_automatic and settings.release_height != self.height:
                 return 0
         parameters = self._config.get_gas_parameters(budget)
-        return gas_budget.get_available_gas(self._get_system_amount, budget, self.time_ms, parameters)
+        return gas_budget.get_available_gas(self._system.get_amount, budget, self.time_ms, parameters)
 
     def get_base_fee(self, budget: BudgetId) -> int:
         """Return the base fee of a rollup's next block in wei. It is 0 for the budgets of wrappers and plaintexts."""
@@ -365,8 +367,4 @@ class ExecutedState:
 
     def get_system_value(self, key: str) -> StateValue | None:
         """Return a key's latest value in the system state."""
-        return self._latest.system.get(key)
-
-    def _get_system_amount(self, key: str) -> int:
-        value = self.get_system_value(key)
-        return value if isinstance(value, int) else 0
+        return self._system.get(key)

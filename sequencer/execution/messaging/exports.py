@@ -39,4 +39,4 @@ def release_export(
         system.add(reserve_key, -export.amount)
         checkpoint = system.checkpoint()
         system.add(make_withdrawn_key(payee), export.amount)
-        system.add(SYSTEM_SIZE_KEY, sum(system.list_growth_since(checkpoint)))
+        system.add(SYSTEM_SIZE_KEY, system.get_growth_since(checkpoint))

@@ -263,7 +263,8 @@ class Mempool:
                 hint_ms = retry_ms if rejection.reason is Reason.QUEUE_FULL else 0
                 submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection, hint_ms))
                 continue
-            stage, is_unpaid = self._entries[item_id].stage, is_replacement or self._entries[item_id].is_gapped
+            entry = self._entries[item_id]
+            stage, is_unpaid = entry.stage, is_replacement or entry.is_gapped
             status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
             submissions.append(SubmissionResult(status, item_id, is_known=is_known, is_unpaid=is_unpaid))
             if stage is EntryStage.IN_LANE:
@@ -606,9 +607,11 @@ class Mempool:
 
     def _schedule(self, entry: MempoolEntry) -> None:
         """Set timers for the entry's validity window, rank delay and gossip."""
-        for timers, at in zip((self._by_height, self._by_timestamp), entry.signed.expiry, strict=True):
-            if at is not None:
-                self._add_timer(timers, at, entry)
+        last_height, last_ms = entry.signed.expiry
+        if last_height is not None:
+            self._add_timer(self._by_height, last_height, entry)
+        if last_ms is not None:
+            self._add_timer(self._by_timestamp, last_ms, entry)
         if entry.valid_from > self._accounts.height + 1:
             self._add_timer(self._by_height, entry.valid_from - 1, entry)
         if entry.include_ms > entry.admitted_ms:

@@ -80,7 +80,11 @@ def follows_gap(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) 
 
 def list_conflicts(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> list[MempoolEntry]:
     """Return the transactions that use one of a new entry's nonces."""
-    return list({each.id: each for key, number in entry.nonces for each in queues[key].slots.get(number, ())}.values())
+    conflicts: dict[Digest, MempoolEntry] = {}
+    for key, number in entry.nonces:
+        for each in queues[key].slots.get(number, ()):
+            conflicts[each.id] = each
+    return list(conflicts.values())
 
 
 def _extends_queue(entry: MempoolEntry, queues: Mapping[ChannelKey, ChannelQueue]) -> bool:
@@ -379,7 +383,8 @@ class TransactionQueues:
         queue.first_held = max(queue.first_held, expected)
         queue.first_unready = max(queue.first_unready, expected)
         queue.first_gapped = max(queue.first_gapped, expected)
-        self._fill_gaps((key,))
+        if queue.first_gapped in queue.slots:
+            self._fill_gaps((key,))
         return [entry for sequence in passed for entry in queue.slots.get(sequence, ())]
 
     def find_far_ahead(self, key: ChannelKey) -> list[MempoolEntry]:

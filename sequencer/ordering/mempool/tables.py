@@ -94,13 +94,15 @@ class MempoolEntry:
         if not self.is_in_backlog:
             self.is_in_backlog, self.ready_ms = True, now_ms
             self.window.add_backlog(self.payer, self.weight)
-            self._report_to_pacer(1)
+            if self.is_paced:
+                self._report_to_pacer(1)
 
     def leave_backlog(self) -> None:
         if self.is_in_backlog:
             self.is_in_backlog = False
             self.window.add_backlog(self.payer, -self.weight)
-            self._report_to_pacer(-1)
+            if self.is_paced:
+                self._report_to_pacer(-1)
 
     def _report_to_pacer(self, count: int) -> None:
         if self.pacer is not None:
@@ -146,43 +148,47 @@ class FeeReservations:
 
 
 class TimerQueue:
-    """A heap of transaction timers, keyed by time or by height. A transaction may have several.
+    """Transaction timers, keyed by time or by height. A transaction may have several, and many share a key.
 
-    Timers are cancelled lazily. Those of removed transactions are swept out whenever the heap has doubled (I11).
+    Timers are cancelled lazily. Those of removed transactions are swept out whenever their number has doubled (I11).
     """
 
     def __init__(self) -> None:
-        self._timers: list[tuple[int, int, Digest]] = []
-        self._counter = 0
+        self._keys: list[int] = []
+        """A heap."""
+        self._ids: dict[int, list[Digest]] = {}
+        self.size = 0
         self._sweep_at = _MIN_SWEEP_SIZE
 
     @property
     def next_due(self) -> int | None:
         """The time or height of the earliest timer, or None."""
-        return self._timers[0][0] if self._timers else None
+        return self._keys[0] if self._keys else None
 
     def add(self, at: int, item_id: Digest, live_ids: Container[Digest]) -> None:
         """Add a timer for `item_id`. `live_ids` are the transactions whose timers must survive a sweep."""
-        if len(self._timers) >= self._sweep_at:
+        if self.size >= self._sweep_at:
             self._sweep(live_ids)
-        self._counter += 1
-        heapq.heappush(self._timers, (at, self._counter, item_id))
+        if at not in self._ids:
+            heapq.heappush(self._keys, at)
+            self._ids[at] = []
+        self._ids[at].append(item_id)
+        self.size += 1
 
     def pop_due(self, limit: int) -> list[Digest]:
         """Remove the timers up to and including `limit`, and return their ids in order, without duplicates."""
-        due: dict[Digest, None] = {}
-        while self._timers and self._timers[0][0] <= limit:
-            due[heapq.heappop(self._timers)[2]] = None
-        return list(due)
+        due: list[Digest] = []
+        while self._keys and self._keys[0] <= limit:
+            due += self._ids.pop(heapq.heappop(self._keys))
+        self.size -= len(due)
+        return list(dict.fromkeys(due))
 
     def _sweep(self, live_ids: Container[Digest]) -> None:
-        live: dict[tuple[int, Digest], int] = {}
-        for at, order, item_id in sorted(self._timers):
-            if item_id in live_ids:
-                live.setdefault((at, item_id), order)
-        # A sorted list is a valid heap.
-        self._timers = [(at, order, item_id) for (at, item_id), order in live.items()]
-        self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._timers))
+        live = ((at, list(dict.fromkeys(filter(live_ids.__contains__, ids)))) for at, ids in self._ids.items())
+        self._ids = {at: ids for at, ids in live if ids}
+        self._keys = sorted(self._ids)  # A sorted list is a valid heap.
+        self.size = sum(map(len, self._ids.values()))
+        self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * self.size)
 
 
 class DropReason(enum.Enum):

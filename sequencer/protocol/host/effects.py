@@ -12,6 +12,8 @@ import enum
 from dataclasses import dataclass
 from typing import SupportsBytes, TypeAlias, TypeVar
 
+from msgspec import Struct
+
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
@@ -256,8 +258,7 @@ class SubmissionStatus(enum.Enum):
     REJECTED = "rejected"
 
 
-@dataclass(frozen=True, slots=True)
-class SubmissionResult:
+class SubmissionResult(Struct, frozen=True, gc=False):
     """The response to the client for one submitted item."""
 
     status: SubmissionStatus

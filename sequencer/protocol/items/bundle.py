@@ -184,7 +184,7 @@ else:
     _WireArgument = Any
 
 
-class Operation(WireStruct, frozen=True):
+class Operation(WireStruct, frozen=True, gc=False):
     """A call to a rollup's VM, which defines the available names and their arguments."""
 
     name: Identifier
@@ -319,7 +319,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
     @cached_property
     def rollups(self) -> tuple[RollupId, ...]:
         """The distinct rollups of the legs in ascending order."""
-        return tuple(sorted({leg.rollup for leg in self.legs}))
+        return (self.legs[0].rollup,) if len(self.legs) == 1 else tuple(sorted({leg.rollup for leg in self.legs}))
 
     @cached_property
     def declared_gas(self) -> Mapping[RollupId, int]:
@@ -384,7 +384,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def reference_count(self) -> int:
-        return sum(1 for _ in self._references)
+        return len(list(self._references))
 
     @property
     def has_references(self) -> bool:

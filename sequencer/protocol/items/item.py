@@ -99,7 +99,7 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
         """The encoding as an item."""
         return encode(self)
 
-    @cached_property
+    @property
     def id(self) -> Digest:
         """The bundle id, which does not cover the signatures."""
         return self.bundle.id
@@ -116,7 +116,7 @@ class SignedBundle(WireStruct, frozen=True, dict=True, tag=ItemKind.BUNDLE.value
 
     @property
     def expiry(self) -> Expiry:
-        return Expiry(height=self.bundle.valid_until)
+        return Expiry(self.bundle.valid_until)
 
     @property
     def is_encrypted(self) -> bool:
@@ -269,13 +269,9 @@ def get_item_kind(checked: CheckedItem) -> int:
 
 def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
     """Return the id of the bundle or message. Any other item is identified by the hash of its bytes."""
-    match checked:
-        case SignedBundle() | EvmBundle() | ListedEntry():
-            return checked.id
-        case MessageDelivery(message):
-            return message.id
-        case _:
-            return hash_tagged(Tag.ITEM, item)
+    if isinstance(checked, (SignedBundle, EvmBundle, ListedEntry)):
+        return checked.id
+    return checked.message.id if isinstance(checked, MessageDelivery) else hash_tagged(Tag.ITEM, item)
 
 
 def get_work(checked: CheckedItem) -> int:

@@ -10,7 +10,7 @@ from msgspec import Meta
 
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.codec import U32, U64
+from sequencer.protocol.codec import U32, U64, WireStruct
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.leaves import ExecutionEntry
@@ -47,7 +47,7 @@ class RollupVerdict(NamedTuple):
     source: VerdictSource | None
 
 
-class Decision(NamedTuple):
+class Decision(WireStruct, frozen=True, gc=False):
     """The final outcome of an admitted item, which may have been ordered in an earlier block (A8)."""
 
     item_id: Digest

@@ -14,7 +14,7 @@ from sequencer.protocol.state.state_tree import StateTree, Writes
 
 ENTRY_OVERHEAD_BYTES = 32
 """Added to the size of every entry. It exceeds the framing and the largest amount in a snapshot."""
-MAX_CACHED_READS = 64
+MAX_CACHED_READS = 2_048
 
 
 def measure_entry(key: str, value: StateValue | None) -> int:
@@ -48,11 +48,12 @@ class Journal:
         """Return the key's current value, or None if it is absent."""
         if key in self._writes:
             return self._writes[key]
-        if key not in self._reads:
-            if len(self._reads) == MAX_CACHED_READS:
-                self._reads.clear()
-            self._reads[key] = self.base.get(key)
-        return self._reads[key]
+        if key in (reads := self._reads):
+            return reads[key]
+        if len(reads) >= MAX_CACHED_READS:
+            reads = self._reads = {}
+        value = reads[key] = self.base.get(key)
+        return value
 
     def set(self, key: str, value: StateValue | None) -> None:
         """Write a key. Zero, empty bytes and None all delete it."""
@@ -95,6 +96,14 @@ class Journal:
     def list_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> list[int]:
         """Return the change in size, in bytes, that each write since the checkpoint made to `keys`, or to any key."""
         return [growth for key, _, growth in self._undo[checkpoint:] if keys is None or key in keys]
+
+    def get_growth_since(self, checkpoint: int, keys: Container[str] | None = None) -> int:
+        """Return the sum of `list_growth_since`."""
+        total = 0
+        for key, _, growth in self._undo[checkpoint:]:
+            if growth and (keys is None or key in keys):
+                total += growth
+        return total
 
     def flush(self) -> Writes:
         """Replace `base` with a tree that includes the buffered writes, and return those writes."""

@@ -18,7 +18,6 @@ from binascii import hexlify
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 from itertools import chain, islice, takewhile
 from typing import Any, TypeAlias
 
@@ -34,8 +33,6 @@ BRANCH_WIDTH = 16
 MAX_DEPTH = 64
 """The number of hex digits in a path. Buckets at this depth cannot split."""
 BUCKETS_PER_SCAN_STEP = 128
-KEY_PATH_CACHE_SIZE = 8_192
-"""Paths are cached because a transaction accesses the same few keys repeatedly."""
 
 StateEntry: TypeAlias = tuple[str, StateValue]
 Writes: TypeAlias = Mapping[str, StateValue | None]
@@ -58,9 +55,8 @@ _split_bucket = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _decode_bucket = msgspec.msgpack.Decoder(list[tuple[str, Any]]).decode
 
 
-@lru_cache(maxsize=KEY_PATH_CACHE_SIZE)
 def compute_key_path(key: str) -> bytes:
-    """Return the 64 child indexes that lead to `key`."""
+    """Return the 64 child indexes that lead to `key`. A cache would be slower, because it misses the CPU's own."""
     return hexlify(hash_prefixed(_KEY, key.encode())).translate(_HEX_VALUES)
 
 
@@ -268,9 +264,9 @@ def _make_bucket(entries: list[StateEntry]) -> tuple[TreeNode, Digest]:
     """Encode and hash entries that are sorted by key."""
     if not entries:
         return EMPTY, ZERO_DIGEST
-    encoded = encode(entries)
-    # The copy has an allocation of its exact size, whereas the encoder's result can have spare capacity.
-    return bytes(memoryview(encoded)), hash_prefixed(_BUCKET, encoded)
+    # The slice has an allocation of its exact size, whereas the encoder's result can have spare capacity.
+    bucket = (b"\0" + encode(entries))[1:]
+    return bucket, hash_prefixed(_BUCKET, bucket)
 
 
 def _gather(node: TreeNode) -> list[StateEntry]:

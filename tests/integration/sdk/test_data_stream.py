@@ -70,7 +70,7 @@ FAULTY_NODES: dict[str, Callable[[], InMemoryBackend]] = {
     "claims absence": lambda: forge_decisions(lambda decisions: ()),
     "reorders": lambda: forge_decisions(lambda decisions: decisions[::-1]),
     "injects": lambda: forge_decisions(lambda decisions: decisions + decisions[-1:]),
-    "hides an abort": lambda: forge_decisions(lambda each: (each[0]._replace(status=Status.COMMIT), *each[1:])),
+    "hides an abort": lambda: forge_decisions(lambda each: (replace(each[0], status=Status.COMMIT), *each[1:])),
     "alters": forge_content,
 }
 

@@ -13,6 +13,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING
 
+from msgspec.structs import astuple
+
 from sequencer.execution.staking.genesis import map_genesis_bonds
 from sequencer.execution.staking.ledger import read_amount, read_stake
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
@@ -99,7 +101,7 @@ class ExecutionChecker(Observer):
         if block.results != expected:
             rule, detail = _describe_difference(block.results, expected)
             self._history.report_shared(rule, height, detail)
-        elif [decision[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
+        elif [astuple(decision)[:6] for decision in block.decisions] != list(map(tuple, self._reference.decisions)):
             self._history.report_shared("A8", height, "decisions differ from the reference interpreter's")
         elif block.commitment.claims_root != self._reference.claims_root:
             self._history.report_shared("S2", height, "claims differ from the reference interpreter's")

@@ -94,7 +94,7 @@ def test_block_with_an_altered_item_is_neither_served_nor_replayed(tmp_path: Pat
         lambda block: replace(block, results=(replace(block.results[0], fee=7),)),
         lambda block: replace(block, results=(replace(block.results[0], index=7),)),
         lambda block: replace(block, outcomes=(replace(block.outcomes[0], status=Status.ABORT),)),
-        lambda block: replace(block, decisions=(block.decisions[0]._replace(ordered_height=9),)),
+        lambda block: replace(block, decisions=(replace(block.decisions[0], ordered_height=9),)),
         lambda block: replace(block, namespaces=block.namespaces[:1]),
         lambda block: replace(block, exec_entries=()),
     ],
