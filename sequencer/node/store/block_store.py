@@ -149,8 +149,8 @@ class BlockStore:
             valid_bytes = frames[-1].offset + frames[-1].length if frames else offset
             if valid_bytes < size:
                 self.counters["segments_corrupt"] += 1
-                if number == self._writer.number:
-                    self._writer.truncate(valid_bytes)
+            if number == self._writer.number and valid_bytes < self._writer.end.offset:
+                self._writer.truncate(valid_bytes)
             entries = (
                 (value, FrameLocation(number, frame.offset, frame.length))
                 for frame in frames

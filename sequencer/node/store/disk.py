@@ -12,7 +12,7 @@ import fcntl
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -20,6 +20,10 @@ from sequencer.protocol.errors import StoreError
 
 PAGE_BYTES = 4_096
 """Recovery reads one page at a time, because a bad sector fails the whole read that includes it."""
+PADDING_BYTES = 128 << 10
+"""The zeros that a padded file is extended with at a time."""
+MAX_PADDED_WRITE_BYTES = 16 << 10
+"""A larger write adds no padding, which would double the data written under heavy load."""
 SyncFile = Callable[[int], None]
 """A function that syncs a file descriptor's data or raises `OSError`."""
 
@@ -110,23 +114,33 @@ class Disk:
 
 
 class AppendFile:
-    """An append-only file, which is created if necessary. I/O failures raise `StoreError`."""
+    """An append-only file, which is created if necessary. I/O failures raise `StoreError`.
 
-    def __init__(self, path: Path, disk: Disk) -> None:
+    Syncing a file that has grown also commits the file system's journal, which takes about ten times as long. A
+    *padded* file is therefore extended with zeros in advance, like the logs of etcd and PostgreSQL. `close` removes
+    the zeros, but a reader must expect them after a crash.
+    """
+
+    def __init__(self, path: Path, disk: Disk, *, is_padded: bool = False) -> None:
         self.path = path
         self._disk = disk
+        self._is_padded = is_padded and disk.durability is Durability.FSYNC
         with wrap_os_errors("open", path):
             is_new = not path.exists()
-            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
-            self.size = os.fstat(self._descriptor).st_size
+            self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            self.size = self._padded_size = os.lseek(self._descriptor, 0, os.SEEK_END)
         if is_new:
             disk.sync_directory(path.parent)
 
     def write(self, data: bytes) -> None:
         """Append `data` without syncing it."""
+        end = self.size + len(data)
         with wrap_os_errors("write", self.path):
             write_all(self._descriptor, data)
-        self.size += len(data)
+            if self._is_padded and end > self._padded_size and len(data) <= MAX_PADDED_WRITE_BYTES:
+                write_all(self._descriptor, bytes(PADDING_BYTES))
+                self._padded_size = os.lseek(self._descriptor, end, os.SEEK_SET) + PADDING_BYTES
+        self.size = end
 
     def sync(self) -> None:
         """Make all appended data durable."""
@@ -136,13 +150,16 @@ class AppendFile:
     def truncate(self, size: int) -> None:
         """Durably truncate the file to `size` bytes."""
         with wrap_os_errors("truncate", self.path):
-            os.ftruncate(self._descriptor, size)
+            os.ftruncate(self._descriptor, os.lseek(self._descriptor, size, os.SEEK_SET))
             self._disk.sync(self._descriptor)
-        self.size = size
+        self.size = self._padded_size = size
 
     def close(self) -> None:
-        """Close the file if it is still open."""
+        """Remove any padding and close the file, if it is still open."""
         if self._descriptor >= 0:
+            if self._padded_size > self.size:
+                with suppress(OSError):
+                    os.ftruncate(self._descriptor, self.size)
             os.close(self._descriptor)
             self._descriptor = -1
 

@@ -10,8 +10,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from sequencer.node.store.disk import AppendFile, Disk, read_until_bad_sector, remove_file, try_read, wrap_os_errors
-from sequencer.node.store.encoding import Frame, read_frame, scan_frames
+from sequencer.node.store.disk import (
+    PADDING_BYTES,
+    AppendFile,
+    Disk,
+    read_until_bad_sector,
+    remove_file,
+    try_read,
+    wrap_os_errors,
+)
+from sequencer.node.store.encoding import CHECKSUM_BYTES, Frame, read_frame, scan_frames
 
 MAX_OPEN_SEGMENTS = 8
 """The number of descriptors that one reader caches."""
@@ -40,10 +48,20 @@ class SegmentWriter:
         """The number of the active segment."""
         # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
         disk.rewrite(get_segment_path(directory, self.number))
-        self._file = AppendFile(get_segment_path(directory, self.number), disk)
+        self._file = AppendFile(get_segment_path(directory, self.number), disk, is_padded=True)
+        self._remove_padding()
         self._created, self._removed = len(list_segments(directory)), 0
         self._buffer: list[bytes] = []
         self._end = self._file.size
+
+    def _remove_padding(self) -> None:
+        """Truncate the zeros that a crash has left, so that `end` shows whether indexed frames were lost."""
+        start = max(0, self._file.size - 2 * PADDING_BYTES)
+        with wrap_os_errors("read", self._file.path), self._file.path.open("rb") as file:
+            tail = try_read(lambda: os.pread(file.fileno(), 2 * PADDING_BYTES, start))
+        # The last frame's checksum may end with zeros. The caller truncates the rest once it has found that frame.
+        if tail is not None and (size := start + len(tail.rstrip(b"\0")) + CHECKSUM_BYTES) < self._file.size:
+            self._file.truncate(size)
 
     def append(self, frame: bytes) -> FrameLocation:
         """Buffer a frame and return the location that it will have after `write`."""
@@ -76,7 +94,7 @@ class SegmentWriter:
         self._file.close()
         self.number += 1
         self._created += 1
-        self._file = AppendFile(get_segment_path(self._directory, self.number), self._disk)
+        self._file = AppendFile(get_segment_path(self._directory, self.number), self._disk, is_padded=True)
         self._end = 0
         return True
 
@@ -140,11 +158,13 @@ class SegmentReader:
 
 
 def read_segment_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
-    """Return a segment's frames from `offset` up to the first corruption, and the file's size."""
+    """Return a segment's frames from `offset` up to the first corruption, and the file's size without final zeros."""
     path = get_segment_path(directory, number)
     with wrap_os_errors("read", path), path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size
         data = read_until_bad_sector(file.fileno(), offset)
+    if offset + len(data) == size:
+        size = offset + len(data.rstrip(b"\0"))
     return [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)], size
 
 
@@ -159,7 +179,7 @@ def get_segment_path(directory: Path, number: int) -> Path:
 
 
 def iterate_segments_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
-    """Yield (number, frames, file size) for each segment from `start` on."""
+    """Yield (number, frames, size without final zeros) for each segment from `start` on."""
     for number in list_segments(directory):
         if number >= start.segment:
             offset = start.offset if number == start.segment else 0

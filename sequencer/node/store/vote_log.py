@@ -8,7 +8,7 @@ full segment is atomically replaced by one with a newer mark and only the record
 segment belongs to the epoch of its mark, and each epoch starts with a new one.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
-Corruption anywhere else makes the log unusable.
+So is the padding that follows it. Corruption anywhere else makes the log unusable.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class VoteLog:
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in content.certificates}
         self._buffer: list[bytes] = []
         self._appended_count = 0
-        self._file = AppendFile(get_segment_path(directory, number), disk)
+        self._file = AppendFile(get_segment_path(directory, number), disk, is_padded=True)
         if self._file.size > content.valid_bytes:
             # mutant: torn_tail_not_truncated
             self._file.truncate(content.valid_bytes)
@@ -183,7 +183,7 @@ class VoteLog:
         data = encode_segment(mark, carried, headers, certificates)
         self._disk.replace(get_segment_path(self._directory, number), data)
         old = self._file
-        self._file = AppendFile(get_segment_path(self._directory, number), self._disk)
+        self._file = AppendFile(get_segment_path(self._directory, number), self._disk, is_padded=True)
         old.close()
         remove_file(old.path)
         self.mark, self.position, self._appended_count = mark, VoteLogPosition(number, len(data)), 0

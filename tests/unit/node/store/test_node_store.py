@@ -497,7 +497,7 @@ def test_batch_that_fails_to_sync_is_not_indexed_and_its_vote_is_not_written(tmp
             store.perform([*[VOTE] * has_vote, PersistBatch(make_batch(1, 1))])
         with store._blocks.lock_index() as index:
             assert index._db.execute("SELECT count(*) FROM batches").fetchone() == (0,)
-    assert {path: path.read_bytes() for path in vote_log} == vote_log
+        assert {path: path.read_bytes() for path in vote_log} == vote_log
 
 
 @pytest.mark.parametrize("fault", ["version", "length"])
@@ -517,3 +517,29 @@ def test_index_of_another_version_or_beyond_the_segments_is_rebuilt(tmp_path: Pa
     with closing(open_store(home)) as store:
         assert any(name.startswith("index_") for name in store.get_statistics().counters)
         assert store.reader.get_block_heights() == (1, 2 if fault == "version" else 1)
+
+
+@pytest.mark.parametrize("is_last_block_lost", [False, True])
+def test_R1_padding_left_by_a_crash_is_not_corruption_and_hides_no_lost_block(
+    tmp_path: Path, is_last_block_lost: bool
+) -> None:
+    home, chain = make_home(tmp_path), ChainBuilder()
+    segment = home / "blocks" / "00000001.seg"
+    with closing(NodeStore(home, Disk())) as store:
+        store.perform([VOTE, PersistBlock(chain.grow()[0])])
+        first = segment.read_bytes()
+        store.perform([PersistBlock(chain.grow()[0])])
+        crashed = {path: path.read_bytes() for path in (segment, *(home / "votes").iterdir())}
+    assert all(len(data) > path.stat().st_size for path, data in crashed.items())
+    for path, data in (crashed | ({segment: first} if is_last_block_lost else {})).items():
+        path.write_bytes(data)
+
+    with closing(NodeStore(home, Disk())) as store:
+        recovered = store.load()
+        assert list(recovered.blocks) == chain.blocks[: 2 - is_last_block_lost]
+        assert recovered.observer_reason is None
+        assert store.get_statistics().counters == ({"index_ahead": 1} if is_last_block_lost else {})
+        store.perform([PersistBlock(chain.blocks[1])] * is_last_block_lost + [PersistBlock(chain.grow()[0])])
+    (home / "index.sqlite").unlink()
+    with closing(NodeStore(home, Disk())) as store:
+        assert list(store.load().blocks) == chain.blocks
