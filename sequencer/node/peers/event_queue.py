@@ -107,8 +107,7 @@ class EventQueue:
         """End the consumer's current `wait`, because it has other work."""
         self._consumer.unpark()
 
-    async def wait(self, deadline: float) -> None:
-        """Wait until an event is queued, `wake` is called or trio's clock reaches `deadline`."""
-        with trio.move_on_at(deadline):
-            if not any(self._queues):
-                await self._consumer.park()
+    async def wait(self) -> None:
+        """Wait until an event is queued or `wake` is called."""
+        if not any(self._queues):
+            await self._consumer.park()

@@ -198,7 +198,8 @@ class FollowerServer:
         seen = 0
         while True:
             self._height = progress.height
-            self._changed.unpark_all()
+            if self._queue:
+                self._changed.unpark_all()
             seen = await progress.wait_for_update(seen)
 
     async def _next_ready(self) -> tuple[_RequestKey, _QueuedRequest]:

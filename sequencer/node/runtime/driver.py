@@ -8,6 +8,7 @@ threads. Outgoing effects pass through `GroupCommit`, so they never overtake a p
 
 from __future__ import annotations
 
+import math
 import time
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -162,6 +163,7 @@ class Driver:
         self._last_request = 0
         self._pending_bytes = 0
         self._is_executing = False
+        self._timer_scope = trio.CancelScope()
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
         self._snapshots: deque[SaveSnapshot] = deque(maxlen=1)
         """The snapshot to save next. A newer one replaces it if the disk falls behind."""
@@ -183,29 +185,42 @@ class Driver:
             self._nursery = nursery
             nursery.start_soon(self.group_commit.run)
             nursery.start_soon(self._checker.run, self.event_queue.wake)
+            nursery.start_soon(self._wake_at_deadlines)
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:
         self._dispatch(self._core.start(self._read_clocks()))
         while True:
-            if not self._has_bulk_work:
-                await self.event_queue.wait(self._get_deadline())
-            if self.event_queue or self._get_deadline() <= trio.current_time():
-                with self._turn_seconds.time():
-                    self._run_turn()
-                await self.group_commit.wait_for_capacity()
+            await self.group_commit.wait_for_capacity()
+            # Exactly one task switch per round, because at low load a switch costs more than most events.
+            if self._has_bulk_work or self.event_queue:
+                await trio.lowlevel.checkpoint()
+            else:
+                self._schedule_timer()
+                await self.event_queue.wait()
+            started = time.perf_counter()
+            self._run_turn()
             if self._has_bulk_work:
-                with self._turn_seconds.time():
-                    self._run_slice()
-                await self.group_commit.wait_for_capacity()
+                self._run_slice()
+            self._turn_seconds.observe(time.perf_counter() - started)
+
+    async def _wake_at_deadlines(self) -> None:
+        """End the wait for events when the timer is due. This spares each wait a cancel scope of its own."""
+        while True:
+            with self._timer_scope:
+                await trio.sleep_forever()
+            self._timer_scope = trio.CancelScope()
+            self.event_queue.wake()
+
+    def _schedule_timer(self) -> None:
+        timer = self._core.get_timer()
+        deadline = math.inf if timer is None else timer / 1000 + _ROUNDING_SECONDS
+        if deadline != self._timer_scope.deadline:
+            self._timer_scope.deadline = deadline
 
     @property
     def _has_bulk_work(self) -> bool:
         return self._is_executing or self._checker.has_work
-
-    def _get_deadline(self) -> float:
-        timer = self._core.get_timer()
-        return float("inf") if timer is None else timer / 1000 + _ROUNDING_SECONDS
 
     def _run_turn(self) -> None:
         """Handle a bounded batch of queued events, then fire the timer if it is due.
@@ -226,7 +241,8 @@ class Driver:
         if timer is not None and timer <= now.mono_ms:
             effects.extend(self._core.handle(TimerFired(), now))
         self.counters["turns"] += 1
-        self._dispatch(effects)
+        if effects:
+            self._dispatch(effects)
 
     def _run_slice(self) -> None:
         """Do some bulk work, preferring the work that is closest to completion."""

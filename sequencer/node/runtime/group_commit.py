@@ -4,7 +4,8 @@ This ensures that a vote is on disk before it is sent. While the writer thread w
 keeps submitting new ones. These form the next group and share its syncs. After a failed write, no effect is released.
 
 The thread is fed through a queue, because `trio.to_thread.run_sync` takes several scheduler rounds per call, and each
-round can contain bulk work.
+round can contain bulk work. Even so, handing a group over and back takes longer than a sync on a fast disk. While the
+disk is fast and the thread is idle, the event loop therefore writes small groups itself.
 """
 
 from __future__ import annotations
@@ -28,6 +29,10 @@ MAX_PENDING_BYTES = 64 << 20
 MAX_DEFERRED_BATCHES = 16
 MAX_DEFERRED_BYTES = 64 << 10
 """Up to these limits, batches are written only when another effect follows them, so that they share one sync."""
+FAST_WRITE_SECONDS = 0.001
+SLOW_WRITE_SECONDS = 0.05
+RECENT_WRITES = 16
+"""A disk is fast if one of this many latest writes was fast and none was slow. Others may have waited for a core."""
 
 DURATION_BUCKETS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5)
 """Histogram buckets, in seconds, for work that delays a vote."""
@@ -60,13 +65,16 @@ class GroupCommit:
         self._waiting_bytes = 0
         self._deferred: list[StoreEffect] = []
         """The waiting writes that the thread has not received yet."""
+        self._queued_writes = 0
+        """The number of writes that the thread has received and not reported as complete."""
+        self._recent_seconds = deque([SLOW_WRITE_SECONDS] * RECENT_WRITES, RECENT_WRITES)
         self._queue: SimpleQueue[list[StoreEffect]] = SimpleQueue()
         self._drained = trio.lowlevel.ParkingLot()
         self._stopped = trio.Event()
         self._failure: BaseException | None = None
 
     def submit(self, effects: Iterable[Effect]) -> None:
-        """Queue effects. An effect with no write ahead of it is released immediately."""
+        """Queue effects. An effect with no write ahead of it is released immediately. `run` raises any failure."""
         is_awaited, ready = False, []
         for effect in effects:
             if isinstance(effect, StoreEffect):
@@ -78,14 +86,37 @@ class GroupCommit:
             self._waiting.append(effect)
             is_awaited = is_awaited or not isinstance(effect, PersistBatch)
         is_due = is_awaited or self._waiting_bytes > MAX_DEFERRED_BYTES or len(self._deferred) > MAX_DEFERRED_BATCHES
-        if self._deferred and is_due:
-            self._queue.put(self._deferred)
-            self._deferred = []
         self._release_all(ready)
+        if self._deferred and is_due:
+            group, self._deferred = self._deferred, []
+            is_inline = self._may_write_inline()
+            self._queued_writes += len(group)
+            if is_inline:
+                self._write_inline(group)
+            else:
+                self._queue.put(group)
+
+    def _may_write_inline(self) -> bool:
+        if self._queued_writes or self._waiting_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
+            return False
+        return min(self._recent_seconds) < FAST_WRITE_SECONDS and max(self._recent_seconds) < SLOW_WRITE_SECONDS
+
+    def _write_inline(self, group: list[StoreEffect]) -> None:
+        try:
+            seconds = self._write(group)
+        except Exception as error:  # noqa: BLE001  # `run` raises it, as it does for the thread.
+            self._fail(error)
+        else:
+            self._on_written(len(group), seconds)
+
+    def _write(self, group: list[StoreEffect]) -> float:
+        """Write a group and return the seconds that this took."""
+        started = time.perf_counter()
+        self._store.perform(group)
+        return time.perf_counter() - started
 
     async def wait_for_capacity(self) -> None:
-        """Wait until the backlog is below its limits. This is always a trio checkpoint."""
-        await trio.lowlevel.checkpoint()
+        """Wait until the backlog is below its limits. If it already is, this does not yield to other tasks."""
         while len(self._waiting) >= MAX_PENDING_EFFECTS or self._waiting_bytes >= MAX_PENDING_BYTES:
             self.waits += 1
             await self._drained.park()
@@ -114,15 +145,15 @@ class GroupCommit:
                     group += self._queue.get()
                 if self._stopped.is_set():
                     return
-                started = time.perf_counter()
-                self._store.perform(group)
-                token.run_sync_soon(self._on_written, len(group), time.perf_counter() - started)
+                token.run_sync_soon(self._on_written, len(group), self._write(group))
         except BaseException as error:  # noqa: BLE001  # `run` raises it.
             token.run_sync_soon(self._fail, error)
 
     def _on_written(self, count: int, seconds: float) -> None:
         """Release the oldest `count` writes and all effects that waited only for them."""
         ready = []
+        self._queued_writes -= count
+        self._recent_seconds.append(seconds)
         try:
             while self._waiting and not self._stopped.is_set():
                 effect = self._waiting[0]
@@ -136,9 +167,12 @@ class GroupCommit:
         except Exception as error:  # noqa: BLE001  # Raising in this callback would crash trio itself.
             self._fail(error)
         self._write_seconds.observe(seconds)
-        self._drained.unpark_all()
+        if self._drained:
+            self._drained.unpark_all()
 
-    def _release_all(self, effects: Iterable[Effect]) -> None:
+    def _release_all(self, effects: list[Effect]) -> None:
+        if not effects:
+            return
         with self._coalesce():
             for effect in effects:
                 self._release(effect)

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import threading
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import trio
 from prometheus_client import CollectorRegistry
 
-from sequencer.node.runtime.group_commit import MAX_PENDING_BYTES, GroupCommit
+from sequencer.node.runtime import group_commit
+from sequencer.node.runtime.group_commit import MAX_DEFERRED_BYTES, MAX_PENDING_BYTES, RECENT_WRITES, GroupCommit
+from sequencer.node.store.interface import StoreEffect
+from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import Effect, PersistBatch
 from tests.support.node_fakes import GatedStore, make_send
 from tests.support.store import make_batch
@@ -69,3 +74,59 @@ async def test_effects_that_become_due_together_are_coalesced(nursery: trio.Nurs
     nursery.start_soon(commit.run)
     await wait_until(lambda: len(groups) == 2)
     assert groups == [effects[:2], effects[2:]]
+
+
+class TimedStore(GatedStore):
+    """A store whose writes take `seconds` on a clock of its own."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.now = self.seconds = 0.0
+        self.is_inline: list[bool] = []
+
+    def perform(self, effects: Sequence[StoreEffect]) -> None:
+        self.now += self.seconds
+        self.is_inline.append(threading.current_thread() is threading.main_thread())
+        super().perform(effects)
+
+
+async def test_event_loop_writes_small_groups_only_while_the_disk_is_fast(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, released = TimedStore(), list[Effect]()
+    monkeypatch.setattr(group_commit, "time", SimpleNamespace(perf_counter=lambda: store.now))
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
+    nursery.start_soon(commit.run)
+
+    async def write(count: int, seconds: float, batch: PersistBatch = BATCHES[0]) -> list[bool]:
+        store.seconds, store.is_inline = seconds, []
+        for _ in range(count):
+            released.clear()
+            commit.submit([batch, make_send(1)])
+            await wait_until(lambda: released == [batch, make_send(1)])
+        return store.is_inline
+
+    large = PersistBatch(replace(make_batch(0, 1), payload=bytes(MAX_DEFERRED_BYTES + 1)))
+    assert await write(RECENT_WRITES + 1, 0) == [False] * RECENT_WRITES + [True]
+    assert await write(1, 0, large) == [False]
+    assert await write(RECENT_WRITES + 1, 0.005) == [True] * RECENT_WRITES + [False]
+    assert await write(2, 0) == [False, True]
+    assert await write(2, 1) == [True, False]
+
+
+async def test_D2_failed_write_on_the_event_loop_releases_nothing_and_is_raised_by_run(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def fail(effects: Sequence[StoreEffect]) -> None:
+        raise StoreError("the disk is full")
+
+    store, released = GatedStore(), list[Effect]()
+    monkeypatch.setattr(store, "perform", fail)
+    commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
+    commit._recent_seconds.extend([0] * RECENT_WRITES)
+    commit.submit([BATCHES[0], make_send(1)])
+    commit.submit([make_send(2)])
+    assert commit._queue.empty()
+    with pytest.raises(StoreError):
+        await commit.run()
+    assert released == []
