@@ -51,6 +51,7 @@ from sequencer.node.rpc.evm_backend import NodeEvmBackend
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
+from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.seat import SeatChecker
 from sequencer.node.stop_record import StopRecord
@@ -71,7 +72,7 @@ if TYPE_CHECKING:
 MIN_SNAPSHOTS_PER_RETENTION = 4
 """Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""
 MAINTENANCE_SECONDS = 1.0
-"""The interval at which the store indexes recent writes and prunes old ones."""
+"""The interval at which the store indexes recent writes and prunes old ones, and at which disputes are logged."""
 
 NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
@@ -302,6 +303,7 @@ async def _run_services(
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
+            partial(report_load, driver.event_queue.put_nowait),
             partial(_log_disputes, replica, publisher),
             health.run,
             partial(bridge.run, driver.event_queue.put_nowait),
@@ -342,7 +344,7 @@ async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
         for dispute in replica.engine.disputes[logged:]:
             publisher.on_alarm(dispute.describe(replica.engine.genesis))
             logged += 1
-        await publisher.wait_for_update(publisher.update_count)
+        await trio.sleep(MAINTENANCE_SECONDS)
 
 
 async def _maintain_store(store: NodeStore, log: FilteringBoundLogger) -> None:

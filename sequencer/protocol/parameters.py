@@ -51,7 +51,7 @@ class Parameters(WireStruct, frozen=True):
     max_view_timeout_ms: Annotated[int, Meta(ge=1, le=_HOUR_MS)] = 2_000
     """T_MAX: the cap on timeout backoff."""
     pace_ms: U64 = 150
-    """T_PACE: the time between blocks under load. A leader waits less after a parent with few batches (P4)."""
+    """T_PACE: the time between blocks under load. A leader with spare CPU or a small parent waits less (P4)."""
     idle_ms: Annotated[int, Meta(ge=1, le=_MINUTE_MS)] = 500
     """T_IDLE: how long a leader with nothing to order waits before it proposes an empty block."""
     batch_interval_ms: Annotated[int, Meta(ge=1, le=10_000)] = 100

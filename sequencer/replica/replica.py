@@ -77,6 +77,11 @@ from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.replica.statistics import ReplicaStatistics, collect_bounds, collect_epoch_counters, collect_statistics
 from sequencer.replica.step_loop import StepLoop
 
+_ROUTINE = frozenset(
+    [Batch, Have, Proposal, Vote, CommitmentVote, events.ItemsSubmitted, events.ItemsChecked, events.Continued]
+)
+"""The messages and events that every block causes. They concern only ordering and execution."""
+
 
 class Replica:
     """The state machine of a validator, observer, executor or full node."""
@@ -145,9 +150,10 @@ class Replica:
             self._services.installer.defer(event)
             return ()
         effects: list[out.Effect] = []
-        needs_step = True
+        needs_step, is_routine = True, False
         try:
             needs_step = self._dispatch(event, effects, now)
+            is_routine = type(event.message if isinstance(event, events.MessageReceived) else event) in _ROUTINE
         except PeerError as error:
             if not isinstance(event, events.MessageReceived):
                 raise
@@ -155,8 +161,10 @@ class Replica:
             self._services.block_sync.on_faulty(event.peer)
             # mutant: no_bans
             effects.append(out.BanPeer(event.peer, str(error)))
-        if needs_step or (self._timer_ms is not None and now.mono_ms >= self._timer_ms):
+        if self._timer_ms is not None and now.mono_ms >= self._timer_ms:
             self._step(effects, now)
+        elif needs_step:
+            self._step(effects, now, is_routine=is_routine)
         return tuple(effects)
 
     def _on_snapshot_installed(self, event: events.SnapshotInstalled, now: Instant) -> tuple[out.Effect, ...]:
@@ -204,9 +212,9 @@ class Replica:
         """Return the monotonic time in milliseconds at which `TimerFired` is next due, if any."""
         return self._timer_ms
 
-    def _step(self, effects: list[out.Effect], now: Instant) -> None:
+    def _step(self, effects: list[out.Effect], now: Instant, *, is_routine: bool = False) -> None:
         """Run the step loop and recompute the timer."""
-        self._step_loop.run(effects, now)
+        self._step_loop.run(effects, now, is_routine=is_routine)
         while self._ungreeted or self._epoch.may_enter_next_epoch:
             if self._ungreeted:
                 peers, self._ungreeted = self._ungreeted, {}
@@ -223,7 +231,7 @@ class Replica:
             self._epoch.lanes.get_timer(),
             self._services.mempool.get_timer(),
             self._services.executor_delay.timer_ms,
-            self._step_loop.sync.get_timer(),
+            self._step_loop.sync_timer_ms,
         )
 
     def add_to_lane(self, item: ClientItem, now: Instant) -> None:
@@ -333,6 +341,10 @@ class Replica:
                 )
             case events.ItemsSubmitted(request, items):
                 self._on_items_submitted(request, items, now)
+            case events.LoadMeasured(busy_percent):
+                self._services.pacer.on_load(busy_percent)
+                self._step_loop.apply_pacing()
+                return False
             case events.ItemsGossiped():
                 if self._config.is_gossip_enabled:
                     self._admit_gossiped(event, now)

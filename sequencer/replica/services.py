@@ -19,6 +19,7 @@ from sequencer.replica.clock_skew import ClockSkewEstimator
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.executor_delay import ExecutorDelay
 from sequencer.replica.item_checks import ItemChecks
+from sequencer.replica.pacing import Pacer
 from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.replica.relays.message_relay import DELIVERY_HEIGHTS_PER_RANK, MessageRelay
 from sequencer.replica.relays.ranked_inclusion import RankedInclusion
@@ -63,6 +64,7 @@ class Services:
         self.installer = SnapshotInstaller()
         self.clock_skew = ClockSkewEstimator()
         self.executor_delay = ExecutorDelay()
+        self.pacer = Pacer(genesis.parameters)
         self.peers: dict[ValidatorId, Hello | None] = {}
         """The connected validators, each with its latest HELLO, or None until one arrives."""
 

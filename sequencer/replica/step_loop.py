@@ -11,6 +11,7 @@ depends on it is sent. A block is likewise persisted before its commitment is si
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TypeVar
 
 from sequencer.execution.engine.epoch_end import read_payable_epochs
 from sequencer.protocol.chain.vote import Vote, VoteKind
@@ -28,6 +29,8 @@ from sequencer.replica.pipeline import (
 )
 from sequencer.replica.sync_scheduler import SyncScheduler
 
+_E = TypeVar("_E", bound=out.Effect)
+
 
 class StepLoop:
     """Moves results between components and determines the order of their effects."""
@@ -35,6 +38,9 @@ class StepLoop:
     def __init__(self, epoch: EpochComponents) -> None:
         self._epoch, self._services = epoch, epoch.services
         self.sync = SyncScheduler(epoch)
+        self.sync_timer_ms: int | None = None
+        """The monotonic time at which sync next needs polling."""
+        self._progress: tuple[int | None, ...] = ()
         self._is_continuing = False
         """Whether execution is paused until the driver responds to a `Continue` effect."""
 
@@ -42,37 +48,35 @@ class StepLoop:
         """Allow the next slice of execution."""
         self._is_continuing = False
 
-    def run(self, effects: list[out.Effect], now: Instant) -> None:
-        """Advance all components and append their effects to `effects`."""
+    def run(self, effects: list[out.Effect], now: Instant, *, is_routine: bool = False) -> None:
+        """Advance the components and append their effects to `effects`.
+
+        After a *routine* event, which concerns only ordering and execution, the other components run only if the chain
+        has advanced, because nothing else that they read can have changed.
+        """
         epoch, services = self._epoch, self._services
         lag = self._advance(effects, now)
-        services.mempool.on_certified(epoch.certifier.certified_height, now)
-        effects.extend(services.checks.output.drain())
-        self._poll_epoch_end(effects, now)
-        self.sync.poll(effects, now)
+        progress, previous = self._get_progress(), self._progress
+        self._progress = progress
+        is_complete = not is_routine or progress != previous or bool(epoch.evidence.offences)
+        if is_complete:
+            services.mempool.on_certified(epoch.certifier.certified_height, now)
+        _move(services.checks.output, effects)
+        if is_complete:
+            self._poll_epoch_end(effects, now)
+            self.sync.poll(effects, now)
         self._collect(epoch.lanes.output.effects, effects)
         self._collect_consensus(effects, now)
         # This node's own vote may have completed the finalization, which a crash could undo until it is logged (H7).
         self._collect_shares(effects)
         self._collect(epoch.certifier.output.effects, effects)
         self._collect(epoch.l1_certifier.effects, effects)
-        effects.extend(services.mempool.output.responses.drain())
-        effects.extend(services.mempool.output.gossip.drain())
-        if epoch.guard.alarm is None:
-            # During block sync, only the latest certificate shows how many blocks remain to be downloaded.
-            lag = max(lag, epoch.certifier.certified_height - epoch.engine.height)
-            effects.extend(services.relay.poll(lag, now))
-            effects.extend(services.attestations.poll(lag, now))
-            if epoch.evidence.offences:
-                epoch.accuser.add(epoch.evidence.offences.drain())
-            if lag <= epoch.config.genesis.parameters.max_delivery_lag:
-                epoch.accuser.poll(now)
-            if lag <= epoch.config.genesis.parameters.max_delivery_lag:
-                services.inbox.poll(None if epoch.guard.keys is None else epoch.guard.keys.signer, now)
-            services.mempool.pause_evm(services.inbox.is_lagging)
-            self._collect(services.inbox.effects, effects)
-        else:
+        _move(services.mempool.output.responses, effects)
+        _move(services.mempool.output.gossip, effects)
+        if epoch.guard.alarm is not None:
             epoch.guard.stop_signing_on_alarm()
+        elif is_complete:
+            self._poll_relays(lag, effects, now)
         for queue in (
             epoch.consensus.output.evidence,
             epoch.lanes.output.evidence,
@@ -80,8 +84,38 @@ class StepLoop:
         ):
             if queue:
                 effects.extend(epoch.address(epoch.evidence.on_candidates(queue.drain(), now)))
-        if services.state_sync.has_requested:
-            self.sync.install_snapshot(effects, now)
+        if is_complete:
+            if services.state_sync.has_requested:
+                self.sync.install_snapshot(effects, now)
+            self.sync_timer_ms = self.sync.get_timer()
+
+    def _get_progress(self) -> tuple[int | None, ...]:
+        """Return the positions in the chain on which sync, the relays and the end of an epoch depend."""
+        epoch = self._epoch
+        return (
+            epoch.consensus.finalized_view,
+            epoch.consensus.head.height,
+            epoch.delivery.blocked_since_ms,
+            epoch.pipeline.supplied_height,
+            epoch.shares.waiting_since_ms,
+            epoch.engine.height,
+            epoch.certifier.certified_height,
+        )
+
+    def _poll_relays(self, lag: int, effects: list[out.Effect], now: Instant) -> None:
+        """Let the components that add items of their own to this validator's lane do so."""
+        epoch, services = self._epoch, self._services
+        # During block sync, only the latest certificate shows how many blocks remain to be downloaded.
+        lag = max(lag, epoch.certifier.certified_height - epoch.engine.height)
+        effects.extend(services.relay.poll(lag, now))
+        effects.extend(services.attestations.poll(lag, now))
+        if epoch.evidence.offences:
+            epoch.accuser.add(epoch.evidence.offences.drain())
+        if lag <= epoch.config.genesis.parameters.max_delivery_lag:
+            epoch.accuser.poll(now)
+            services.inbox.poll(None if epoch.guard.keys is None else epoch.guard.keys.signer, now)
+        services.mempool.pause_evm(services.inbox.is_lagging)
+        self._collect(services.inbox.effects, effects)
 
     def _collect(self, queue: out.OutputQueue[out.Effect], effects: list[out.Effect]) -> None:
         """Move the effects of one of the epoch's components, which name peers by index, to `effects`."""
@@ -89,6 +123,8 @@ class StepLoop:
             effects.extend(self._epoch.address(queue.drain()))
 
     def _collect_shares(self, effects: list[out.Effect]) -> None:
+        if not self._epoch.shares.effects:
+            return
         for effect in self._epoch.shares.effects.drain():
             if isinstance(effect, out.BanPeer):
                 self._services.block_sync.on_faulty(effect.peer)
@@ -138,6 +174,7 @@ class StepLoop:
 
     def _advance_lanes(self, now: Instant) -> None:
         epoch, services = self._epoch, self._services
+        epoch.lanes.defer_haves(services.pacer.is_limited and epoch.consensus.is_stable)
         epoch.lanes.on_timer(now)
         if epoch.lanes.output.availability_changed:
             epoch.lanes.output.availability_changed = False
@@ -149,15 +186,16 @@ class StepLoop:
             epoch.consensus.recheck(now)
 
     def _enqueue_finalized(self, now: Instant) -> bool:
+        if not self._epoch.consensus.output.finalized:
+            return False
         finalized = self._epoch.consensus.output.finalized.drain()
-        if finalized:
-            self._services.clock_skew.on_finalized(finalized[-1].header.time_ms, now)
+        self._services.clock_skew.on_finalized(finalized[-1].header.time_ms, now)
         for entry in finalized:
             self._epoch.guard.check_finalized(entry.header)
             self._epoch.lanes.on_finalized(entry.header.cut, now)
             self._services.mempool.on_finalized(entry.header.height, now)
             self._epoch.delivery.add(entry.header, entry.finalization)
-        return bool(finalized)
+        return True
 
     def _advance_execution(self, effects: list[out.Effect], now: Instant) -> int:
         """Execute one slice and request another if work remains. Return the number of blocks finished."""
@@ -215,7 +253,7 @@ class StepLoop:
         self._services.mempool.on_executed(
             touched, own, self._epoch.engine.height, now, consumers, over_capacity, map_gas_used(done.executed)
         )
-        self._apply_slowdown()
+        self.apply_pacing()
         engine, schedule = self._epoch.engine, self._epoch.snapshot_schedule
         schedule.record(done.block, done.executed)
         if schedule.is_due(engine):
@@ -233,21 +271,21 @@ class StepLoop:
             effects.append(out.RaiseAlarm(engine.insolvency))
             self._epoch.guard.stop_signing_on_alarm()
 
-    def _apply_slowdown(self) -> None:
-        """Make fewer, larger batches and blocks while execution queues, to spend less on fixed costs (L1, P4)."""
-        epoch, services = self._epoch, self._services
-        parameters = self._epoch.config.genesis.parameters
-        # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
-        slowdown_ms = min(services.mempool.execution_delay_ms, parameters.view_timeout_base_ms * 3 // 2)
-        epoch.consensus.set_min_pace(slowdown_ms)
+    def apply_pacing(self) -> None:
+        """Pass the current intervals to consensus and to this validator's lane (L1, P4)."""
+        epoch, pacer = self._epoch, self._services.pacer
+        pacer.update(self._services.mempool.execution_delay_ms, is_awaiting_executors=bool(epoch.engine.pending))
+        epoch.consensus.set_pace_range(pacer.min_pace_ms, pacer.max_pace_ms)
         if epoch.lanes.own is not None:
-            epoch.lanes.own.interval_ms = max(parameters.batch_interval_ms, slowdown_ms * 2 // 3)
+            epoch.lanes.own.interval_ms = pacer.batch_interval_ms
 
     def _collect_consensus(self, effects: list[out.Effect], now: Instant) -> None:
         """Collect the consensus effects. A pending HAVE is sent along with a notarize or nullify vote (L4)."""
+        if not self._epoch.consensus.output.effects:
+            return
         votes = self._epoch.consensus.output.effects.drain()
         effects.extend(self._epoch.address(votes))
-        if votes and any(map(_is_first_round_vote, votes)):
+        if any(map(_is_first_round_vote, votes)):
             self._epoch.lanes.flush_have(now)
             self._collect(self._epoch.lanes.output.effects, effects)
 
@@ -266,3 +304,8 @@ def _is_first_round_vote(effect: out.Effect) -> bool:
 
 def _is_control(item: ClientItem) -> bool:
     return isinstance(item, SignedBundle) and item.bundle.is_control
+
+
+def _move(queue: out.OutputQueue[_E], effects: list[out.Effect]) -> None:
+    if queue:
+        effects.extend(queue.drain())

@@ -88,6 +88,11 @@ class Consensus:
         return self._state.alarm
 
     @property
+    def is_stable(self) -> bool:
+        """Whether recent views have been finalized, so that leaders propose batches without waiting for HAVEs (P2)."""
+        return self._state.is_stable
+
+    @property
     def views_nullified(self) -> int:
         """The number of nullification certificates seen."""
         return self._state.views_nullified
@@ -166,9 +171,9 @@ class Consensus:
         is_new, self._state.is_awaiting_execution = self._state.is_awaiting_execution != is_awaiting, is_awaiting
         return is_new
 
-    def set_min_pace(self, pace_ms: int) -> None:
-        """Wait at least this long after receiving a parent block before proposing further batches (P4)."""
-        self._state.min_pace_ms = pace_ms
+    def set_pace_range(self, min_ms: int, max_ms: int) -> None:
+        """Bound the wait between receiving a parent and proposing further batches. `min_ms` takes precedence (P4)."""
+        self._state.min_pace_ms, self._state.max_pace_ms = min_ms, max_ms
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return stored signatures of the same signer and view that may conflict with `signed`."""

@@ -168,6 +168,7 @@ class Leader:
         state = self._state
         if cut != parent.cut:
             pace_ms = compute_pace(parent, state.tree.get(parent.parent_digest), state.parameters)
+            pace_ms = min(pace_ms, state.max_pace_ms)
             # mutant: pace_ignored
             return state.get_record(parent.view).proposal_received_ms + max(pace_ms, state.min_pace_ms)
         if not state.is_halted and state.availability.has_weakly_held_batches_above(cut):

@@ -60,6 +60,11 @@ class Lane:
         """The size of the pushed batches that are not delivered yet (L3)."""
         self.forks_evicted = 0
 
+    @property
+    def oldest_added_ms(self) -> int:
+        """When the lowest batch of the chain was added to it, or 0 if the chain is empty."""
+        return self._added_ms.get(self.floor.position + 1, 0)
+
     def get_batch(self, digest: Digest) -> Batch | None:
         """Return an undelivered or recently delivered batch, or None."""
         return self._batches.get(digest) or self._retained.get(digest)

@@ -51,6 +51,8 @@ MAX_TIP_AGE_TIMERS = 1_024
 """Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
 HAVE_LINGER_DIVISOR = 16
 """A HAVE waits `have_interval_ms` divided by this value for a vote, whose disk sync and packet it can share (L4)."""
+HAVE_DEFERRAL_DIVISOR = 2
+"""While HAVEs are deferred, a batch counts only after `have_interval_ms` divided by this value (L4)."""
 FLOOR_REPORTS_PER_WINDOW = 4
 """A finalized position causes a HAVE of its own once it has moved by the window divided by this value (L4)."""
 
@@ -93,6 +95,9 @@ class Lanes:
         self.output = self._state.output
         self._have_allowed_ms = 0
         self._have_pending_since_ms: int | None = None
+        self._may_defer_haves = is_optimistic and not parameters.tip_age_ms
+        self._have_deferral_ms = 0
+        self._must_report_floors = False
         self._reported_floors = self._state.get_floors()
         self._push_positions: dict[ValidatorIndex, Position] = {}
         """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
@@ -194,7 +199,12 @@ class Lanes:
                 self._state.extend(index, now.mono_ms)
                 unreported = tip.position - self._reported_floors[index]
                 if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
-                    self._state.dirty[index] = None  # The owner needs the new floor to keep pushing (L2).
+                    self._must_report_floors = True  # The owner needs the new floor to keep pushing (L2).
+                if not lane.chain:
+                    self._state.dirty.pop(index, None)
+        if self._have_pending_since_ms is not None and not self._is_have_urgent:
+            oldest_ms = min((self._state.lanes[index].oldest_added_ms for index in self._state.dirty), default=None)
+            self._have_pending_since_ms = None if oldest_ms is None else max(self._have_pending_since_ms, oldest_ms)
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
         """Update spam throttling with the lane and class of each item in the next executed block (L9)."""
@@ -302,7 +312,16 @@ class Lanes:
 
     def announce(self) -> None:
         """Schedule a HAVE for all lanes, after a snapshot has moved their floors (L2b, R2)."""
-        self._state.dirty.update(dict.fromkeys(range(len(self._state.lanes))))
+        self._state.dirty.update(dict.fromkeys(index for index, lane in enumerate(self._state.lanes) if lane.chain))
+        self._must_report_floors = True
+
+    def defer_haves(self, is_quick: bool) -> None:
+        """While blocks are finalized quickly, announce only the batches that remain unfinalized for a while (L4).
+
+        Leaders then propose batches without waiting for HAVEs, and a finalized batch needs none.
+        """
+        is_deferred = is_quick and self._may_defer_haves
+        self._have_deferral_ms = self._parameters.have_interval_ms // HAVE_DEFERRAL_DIVISOR if is_deferred else 0
 
     def on_hello(self, peer: ValidatorIndex, have: Have) -> None:
         """Record the HAVE of a newly connected peer and push the batches that it lacks (F5, L2b)."""
@@ -328,7 +347,7 @@ class Lanes:
         while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
             self._tip_age_timers_ms.popleft()
             self.output.availability_changed = True
-        if self._have_pending_since_ms is None and (self._state.dirty or self._state.late):
+        if self._have_pending_since_ms is None and (self._state.dirty or self._is_have_urgent):
             self._have_pending_since_ms = now.mono_ms
         have_ms = self._compute_have_time()
         if have_ms is not None and now.mono_ms >= have_ms:
@@ -336,11 +355,12 @@ class Lanes:
 
     def flush_have(self, now: Instant) -> None:
         """Broadcast a HAVE for the lanes that have changed. The replica also calls this when it sends a vote (L4)."""
-        if self._compute_have_time() is None:
+        pending_ms = self._get_have_pending_time()
+        if pending_ms is None or now.mono_ms < pending_ms:
             return
         entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
         late = tuple(sorted(self._state.late))
-        self._state.dirty, self._state.late = {}, {}
+        self._state.dirty, self._state.late, self._must_report_floors = {}, {}, False
         self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
         self._reported_floors = self._state.get_floors()
         # mutant: have_before_persist.1
@@ -412,13 +432,23 @@ class Lanes:
         top = self._state.lanes[index].top
         return HaveEntry(index, top.position, top.digest)
 
+    @property
+    def _is_have_urgent(self) -> bool:
+        return self._must_report_floors or bool(self._state.late)
+
+    def _get_have_pending_time(self) -> int | None:
+        """Return from when a HAVE accompanies a vote, or None if nothing has changed."""
+        if self._own_index is None or not (self._state.dirty or self._is_have_urgent):
+            return None
+        return (self._have_pending_since_ms or 0) + (0 if self._is_have_urgent else self._have_deferral_ms)
+
     def _compute_have_time(self) -> int | None:
-        """Return when the next HAVE is due, or None if nothing has changed."""
-        if self._own_index is None or not (self._state.dirty or self._state.late):
+        """Return when a HAVE is due without a vote, or None if nothing has changed."""
+        if (pending_ms := self._get_have_pending_time()) is None:
             return None
         # mutant: have_before_persist.2
         linger_ms = self._parameters.have_interval_ms // HAVE_LINGER_DIVISOR
-        return max(self._have_allowed_ms, (self._have_pending_since_ms or 0) + linger_ms)
+        return max(self._have_allowed_ms, pending_ms + linger_ms)
 
 
 def _compute_bounds(

@@ -66,7 +66,7 @@ class OwnLane:
         self._urgent_bytes = 0
         self._waiting_since_ms: int | None = None
         self.interval_ms = self._parameters.batch_interval_ms
-        """The minimum time between small batches. The replica raises it while execution is slow (rule L1)."""
+        """The minimum time between small batches. The replica adapts it to the load (rule L1)."""
         self._is_congested = False
         self._built_ms: int | None = None
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
@@ -132,7 +132,7 @@ class OwnLane:
             return None
         if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
-        if self.top.position == floor and self.interval_ms == self._parameters.batch_interval_ms:
+        if self.top.position == floor and self.interval_ms <= self._parameters.batch_interval_ms:
             return self._waiting_since_ms  # As in Nagle's algorithm, items wait only while a batch is in flight.
         if self._is_congested:
             return max(

@@ -204,6 +204,14 @@ class RollupStateFetched:
     """A state that meets the requirement, or else what went wrong and how to remedy it."""
 
 
+@dataclass(frozen=True, slots=True)
+class LoadMeasured:
+    """How busy the driver has been since the previous measurement. Without any, a leader keeps the full pace (P4)."""
+
+    busy_percent: int
+    """The share of the time in which it worked or waited for a core, from 0 to 100."""
+
+
 Event: TypeAlias = (
     PeerConnected
     | PeerDisconnected
@@ -225,6 +233,7 @@ Event: TypeAlias = (
     | L1FinalityViolated
     | TimerFired
     | Continued
+    | LoadMeasured
 )
 
 

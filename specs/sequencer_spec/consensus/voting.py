@@ -63,6 +63,11 @@ def compute_pace(parent: Header, grandparent: Header | None, pace_ms: int) -> in
     return pace_ms * min(sum(list_advances(parent, grandparent)), FULL_PACE_BATCHES) // FULL_PACE_BATCHES
 
 
+def compute_lowest_pace_limit(pace_ms: int) -> int:
+    """Return the lowest value in milliseconds at which a leader with spare CPU may cap the pace (P4)."""
+    return -(-pace_ms // 6)
+
+
 def compute_block_time(parent: Header, wall_ms: int) -> int:
     """Return the timestamp of a new block (P5)."""
     return max(wall_ms, parent.time_ms + 1)

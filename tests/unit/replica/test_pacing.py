@@ -9,9 +9,10 @@ import pytest
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.host import effects as out
-from sequencer.protocol.host.events import Event, ItemsChecked
+from sequencer.protocol.host.events import Event, ItemsChecked, LoadMeasured
 from sequencer.protocol.host.peer_messages import GetBatches, Have
 from sequencer.protocol.parameters import Parameters
+from sequencer.replica.pacing import Pacer
 from tests.support.core.committee import make_genesis
 from tests.support.core.replicas import HOP_MS, ReplicaCluster, is_executed, make_bundle
 
@@ -120,3 +121,47 @@ def test_L1_P4_slow_execution_halves_the_block_and_batch_rates_until_it_recovers
     blocks, batches = cluster.measure()
     assert 0 < 2 * slow_blocks <= blocks
     assert 0 < 2 * slow_batches <= batches
+
+
+class MeasuredCluster(LoadedCluster):
+    def measure(self, busy_percent: int, validators: int = 4) -> tuple[int, int]:
+        """Return the blocks and HAVEs of validator 0 during twenty full paces at a measured load."""
+        for index in range(validators):
+            for _ in range(8):
+                self.handle(index, LoadMeasured(busy_percent))
+        self.load(2 * DEFAULTS.pace_ms, validators)
+        height, haves = self.heights[0], self.count_sent(0)[Have]
+        self.load(20 * DEFAULTS.pace_ms, validators)
+        return self.heights[0] - height, self.count_sent(0)[Have] - haves
+
+
+def test_P4_L4_spare_cpu_gives_up_to_six_times_the_blocks_and_few_haves_until_the_load_returns() -> None:
+    cluster = MeasuredCluster()
+    blocks, haves = cluster.measure(busy_percent=10)
+    assert 4 * 20 <= blocks <= 6 * 20 + 1
+    assert haves <= 10
+    blocks, haves = cluster.measure(busy_percent=100)
+    assert 18 <= blocks <= 21
+    assert haves >= 14
+
+
+def test_L4_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
+    cluster = MeasuredCluster()
+    cluster.measure(busy_percent=10)
+    cluster.run(cluster.now_ms + DEFAULTS.have_interval_ms)
+    cluster.is_dropped = lambda source, target, message: isinstance(message, Vote)
+    haves = cluster.count_sent(1)[Have]
+    cluster.submit(0, make_bundle(cluster.genesis, 0, 0, 9), request=0)
+    cluster.run(cluster.now_ms + DEFAULTS.have_interval_ms // 4)
+    assert cluster.count_sent(1)[Have] == haves
+    cluster.run(cluster.now_ms + DEFAULTS.have_interval_ms // 2)
+    assert cluster.count_sent(1)[Have] == haves + 1
+
+
+def test_P4_pace_limit_is_lifted_while_bundles_await_verdicts() -> None:
+    pacer = Pacer(DEFAULTS)
+    pacer.on_load(0)
+    pacer.update(0, is_awaiting_executors=False)
+    assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms // 2, DEFAULTS.batch_interval_ms // 2)
+    pacer.update(0, is_awaiting_executors=True)
+    assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms, DEFAULTS.batch_interval_ms)

@@ -44,6 +44,10 @@ class _Member:
         return self._node.store
 
     @property
+    def has_measured_load(self) -> bool:
+        return self._node.has_measured_load
+
+    @property
     def replica(self) -> Replica | None:
         """The replica while it is in this epoch."""
         replica = self._node.replica

@@ -190,6 +190,8 @@ class ProposalMonitor(DecisionMonitor):
         else:
             grandparent = self._history.headers.get(parent.parent_digest, parent) if parent.view else parent
             pace_ms = voting.compute_pace(parent, grandparent, self._parameters.pace_ms)
+            if node.has_measured_load:
+                pace_ms = min(pace_ms, voting.compute_lowest_pace_limit(self._parameters.pace_ms))
             due_ms = max(model.entered_ms, received_ms + pace_ms)
         if view == model.view and now.mono_ms < due_ms:
             report("P4", view, node.index, f"proposed {due_ms - now.mono_ms} ms too early")

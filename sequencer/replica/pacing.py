@@ -1,0 +1,51 @@
+"""Choose the intervals between this validator's blocks and between its batches (L1, P4).
+
+A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Two signals set them:
+
+* The *pace limit* caps the pace. It falls while the driver has time to spare, and rises while it has none.
+* The *execution delay* lengthens the intervals beyond their parameters while finalized blocks queue for execution.
+"""
+
+from __future__ import annotations
+
+from sequencer.protocol.parameters import Parameters
+
+TARGET_BUSY_PERCENT = 50
+"""The load that the pace limit aims for. The remainder absorbs bursts and serves clients."""
+MIN_PACE_DIVISOR = 6
+"""The pace limit is at least `pace_ms` divided by this value, because retention and deadlines count blocks."""
+
+
+class Pacer:
+    """The intervals of one node. Until its load has been measured, they are those of the parameters."""
+
+    def __init__(self, parameters: Parameters) -> None:
+        self._parameters = parameters
+        self.max_pace_ms = parameters.pace_ms
+        """The pace limit."""
+        self.min_pace_ms = 0
+        """The execution delay, which takes precedence over the limit."""
+
+    def on_load(self, busy_percent: int) -> None:
+        """Move the pace limit halfway to the value at which the load would meet its target."""
+        full_ms = self._parameters.pace_ms
+        scaled_ms = -(-self.max_pace_ms * (TARGET_BUSY_PERCENT + busy_percent) // (2 * TARGET_BUSY_PERCENT))
+        self.max_pace_ms = min(max(scaled_ms, -(-full_ms // MIN_PACE_DIVISOR)), full_ms)
+
+    def update(self, execution_delay_ms: int, *, is_awaiting_executors: bool) -> None:
+        """Take the latest execution delay. Executors get the full pace, because their deadlines count blocks."""
+        # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
+        self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
+        if is_awaiting_executors:
+            self.max_pace_ms = self._parameters.pace_ms
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the node has enough spare CPU for the pace limit to be below the full pace."""
+        return self.max_pace_ms < self._parameters.pace_ms
+
+    @property
+    def batch_interval_ms(self) -> int:
+        """The minimum time between small batches, which shrinks in proportion to the pace limit."""
+        interval_ms, full_ms = self._parameters.batch_interval_ms, self._parameters.pace_ms
+        return max(interval_ms * self.max_pace_ms // full_ms if full_ms else interval_ms, self.min_pace_ms * 2 // 3)
