@@ -13,7 +13,7 @@ from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.results.executed import ExecutedBlock
 
 STATE_ENTRIES_PER_ITEM = 12
-"""The number of state entries whose encoding is amortized over one item."""
+"""The number of state entries and retained outcomes whose encoding is amortized over one item."""
 BLOCK_OVERHEAD_BYTES = 2_048
 ITEM_OVERHEAD_BYTES = 256
 """Estimates of the headers, certificates and results that are stored in addition to the batch payloads."""

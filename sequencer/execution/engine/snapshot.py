@@ -118,8 +118,9 @@ class EngineSnapshot:
     """The states of the external rollups that the writing node executes, sorted by rollup."""
 
     def estimate_entry_count(self) -> int:
-        """Return the approximate number of entries in the states that every node holds."""
-        return sum(each.state.estimate_entry_count() for each in self.namespaces if each.state is not None)
+        """Return the approximate number of outcomes, and of entries in the states that every node holds."""
+        entries = sum(each.state.estimate_entry_count() for each in self.namespaces if each.state is not None)
+        return entries + sum(len(each.outcomes) for each in self.decided)
 
     def __bytes__(self) -> bytes:
         """Return the canonical encoding of a `_WireSnapshot`, with state entries in tree order.

@@ -12,7 +12,7 @@ from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
 from sequencer.protocol.items.inbox import Deposit, ForcedItem
-from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.items.outcome import ItemResult, OutcomeLeaf, Status
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import recover
 from sequencer.replica.snapshot_schedule import SnapshotLimits, SnapshotSchedule
@@ -92,3 +92,9 @@ def test_L7_snapshot_interval_follows_state_size_and_bytes(
             blocks += 1
         assert blocks in expected
         schedule.reset(engine)
+
+
+def test_L7_retained_outcomes_count_towards_the_size_of_a_snapshot() -> None:
+    empty = ExecutionEngine(GENESIS).capture_snapshot()
+    decided = empty.decided[0]._replace(outcomes=(OutcomeLeaf(bytes(32), Status.COMMIT, ""),) * 100)
+    assert replace(empty, decided=(decided, decided)).estimate_entry_count() == empty.estimate_entry_count() + 200
