@@ -40,7 +40,8 @@ from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, 
 SIZES = (4, 16, 50, 100)
 RATE_PER_VALIDATOR = 4.0
 """Transfers per second, which make about one batch per lane and block."""
-LOAD_START_US, WARM_UP_US = 200 * MILLISECOND, SECOND
+LOAD_START_US, WARM_UP_US = 200 * MILLISECOND, 2 * SECOND
+"""The warm-up covers the first blocks, in which no HAVE is deferred (L4)."""
 MAX_DRAIN_US = 10 * SECOND
 STEP_US = 100 * MILLISECOND
 LOCAL = "Local events"

@@ -40,11 +40,6 @@ class Pacer:
             self.max_pace_ms = self._parameters.pace_ms
 
     @property
-    def is_limited(self) -> bool:
-        """Whether the node has enough spare CPU for the pace limit to be below the full pace."""
-        return self.max_pace_ms < self._parameters.pace_ms
-
-    @property
     def batch_interval_ms(self) -> int:
         """The minimum time between small batches, which shrinks in proportion to the pace limit."""
         interval_ms, full_ms = self._parameters.batch_interval_ms, self._parameters.pace_ms

@@ -174,7 +174,7 @@ class StepLoop:
 
     def _advance_lanes(self, now: Instant) -> None:
         epoch, services = self._epoch, self._services
-        epoch.lanes.defer_haves(services.pacer.is_limited and epoch.consensus.is_stable)
+        epoch.lanes.set_stable(epoch.consensus.is_stable)
         epoch.lanes.on_timer(now)
         if epoch.lanes.output.availability_changed:
             epoch.lanes.output.availability_changed = False

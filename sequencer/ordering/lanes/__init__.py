@@ -5,5 +5,5 @@ with HAVE messages, so consensus only has to agree on a cut. A lane's *floor* is
 *window* limits how far the lane may grow above the floor.
 
 Start with `lanes.Lanes`, which the replica drives. `own_lane` creates and pushes batches, `receiver` validates incoming
-ones, and `tips` selects the batches that a leader proposes.
+ones, `have_schedule` announces them, and `tips` selects the batches that a leader proposes.
 """

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Sequence
 
 from sequencer.ordering.lanes.batch_fetcher import MAX_BATCH_FETCHES, MAX_REQUESTS_PER_PEER, BatchFetcher
 from sequencer.ordering.lanes.fork_detector import MAX_TRACKED_POSITIONS
+from sequencer.ordering.lanes.have_schedule import HaveSchedule
 from sequencer.ordering.lanes.have_tracker import MAX_HAVES_PER_PEER
 from sequencer.ordering.lanes.lane import MAX_FORK_BATCHES, MAX_REORDER_BATCHES
 from sequencer.ordering.lanes.own_lane import ITEM_OVERHEAD_BYTES, MAX_WAITING_BYTES, OwnLane
@@ -29,7 +30,7 @@ from sequencer.protocol.chain.evidence import SignedDigest
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.errors import PeerError
-from sequencer.protocol.host.effects import Broadcast, PersistVote, Send
+from sequencer.protocol.host.effects import PersistVote, Send
 from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, HaveEntry
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.parameters import MAX_ITEM_BYTES, Parameters
@@ -49,12 +50,6 @@ from sequencer.protocol.primitives import (
 
 MAX_TIP_AGE_TIMERS = 1_024
 """Limit on timers for batches reaching `tip_age_ms`. A batch whose timer is evicted is noticed at the next event."""
-HAVE_LINGER_DIVISOR = 16
-"""A HAVE waits `have_interval_ms` divided by this value for a vote, whose disk sync and packet it can share (L4)."""
-HAVE_DEFERRAL_DIVISOR = 2
-"""While HAVEs are deferred, a batch counts only after `have_interval_ms` divided by this value (L4)."""
-FLOOR_REPORTS_PER_WINDOW = 4
-"""A finalized position causes a HAVE of its own once it has moved by the window divided by this value (L4)."""
 
 
 class Lanes:
@@ -93,12 +88,8 @@ class Lanes:
         self._tip_age_timers_ms: deque[int] = deque(maxlen=MAX_TIP_AGE_TIMERS)
         """When each pushed batch becomes old enough to propose, in ascending order (P2)."""
         self.output = self._state.output
-        self._have_allowed_ms = 0
-        self._have_pending_since_ms: int | None = None
-        self._may_defer_haves = is_optimistic and not parameters.tip_age_ms
-        self._have_deferral_ms = 0
-        self._must_report_floors = False
-        self._reported_floors = self._state.get_floors()
+        may_defer = is_optimistic and not parameters.tip_age_ms
+        self._haves = HaveSchedule(self._state, self._reputation, parameters, committee.epoch, may_defer=may_defer)
         self._push_positions: dict[ValidatorIndex, Position] = {}
         """For each connected owner, the position that its pushes have reached. Higher batches may be in flight (L6)."""
         self.own: OwnLane | None = None
@@ -168,6 +159,7 @@ class Lanes:
         """Penalize a lane that delayed this validator's vote, and report it in the next HAVE (L8)."""
         self._reputation.on_late(lane)
         self._state.late[lane] = None
+        self._haves.hurry()
 
     # Delivery
 
@@ -188,23 +180,20 @@ class Lanes:
     def on_finalized(self, cut: Cut, now: Instant) -> None:
         """Advance the floors to a finalized cut (L3)."""
         self._reputation.on_block()
+        oldest_ms = None
         for index, tip in enumerate(cut):
             lane = self._state.lanes[index]
             if tip.position > lane.floor.position:
                 if self.own is not None and index == self._own_index:
                     self.own.on_finalized(lane.floor.position, tip.position)
+                oldest_ms = get_earliest(oldest_ms, lane.oldest_added_ms if lane.chain else now.mono_ms)
                 lane.advance_floor(tip)
                 self._state.haves[index].prune(tip.position)
                 self.output.availability_changed = True
                 self._state.extend(index, now.mono_ms)
-                unreported = tip.position - self._reported_floors[index]
-                if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
-                    self._must_report_floors = True  # The owner needs the new floor to keep pushing (L2).
-                if not lane.chain:
-                    self._state.dirty.pop(index, None)
-        if self._have_pending_since_ms is not None and not self._is_have_urgent:
-            oldest_ms = min((self._state.lanes[index].oldest_added_ms for index in self._state.dirty), default=None)
-            self._have_pending_since_ms = None if oldest_ms is None else max(self._have_pending_since_ms, oldest_ms)
+                self._haves.on_floor_advanced(index)
+        if oldest_ms is not None:
+            self._haves.on_finalized(now.mono_ms - oldest_ms)
 
     def on_executed(self, items: Iterable[tuple[ValidatorIndex, ItemClass]]) -> None:
         """Update spam throttling with the lane and class of each item in the next executed block (L9)."""
@@ -272,6 +261,8 @@ class Lanes:
         """Validate and store a batch pushed by its owner (L3)."""
         self._receiver.on_batch(peer, batch, now)
         self._push_positions[peer] = batch.header.position
+        if peer in self._state.dirty and not self._reputation.is_trusted(peer):
+            self._haves.hurry()  # Leaders wait for HAVEs before they propose a penalized lane (L8).
         if self._parameters.tip_age_ms:
             self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
 
@@ -313,15 +304,11 @@ class Lanes:
     def announce(self) -> None:
         """Schedule a HAVE for all lanes, after a snapshot has moved their floors (L2b, R2)."""
         self._state.dirty.update(dict.fromkeys(index for index, lane in enumerate(self._state.lanes) if lane.chain))
-        self._must_report_floors = True
+        self._haves.hurry()
 
-    def defer_haves(self, is_quick: bool) -> None:
-        """While blocks are finalized quickly, announce only the batches that remain unfinalized for a while (L4).
-
-        Leaders then propose batches without waiting for HAVEs, and a finalized batch needs none.
-        """
-        is_deferred = is_quick and self._may_defer_haves
-        self._have_deferral_ms = self._parameters.have_interval_ms // HAVE_DEFERRAL_DIVISOR if is_deferred else 0
+    def set_stable(self, is_stable: bool) -> None:
+        """Report whether recent views have been finalized, so that HAVEs may be deferred (L4)."""
+        self._haves.is_stable = is_stable
 
     def on_hello(self, peer: ValidatorIndex, have: Have) -> None:
         """Record the HAVE of a newly connected peer and push the batches that it lacks (F5, L2b)."""
@@ -347,34 +334,24 @@ class Lanes:
         while self._tip_age_timers_ms and now.mono_ms >= self._tip_age_timers_ms[0]:
             self._tip_age_timers_ms.popleft()
             self.output.availability_changed = True
-        if self._have_pending_since_ms is None and (self._state.dirty or self._is_have_urgent):
-            self._have_pending_since_ms = now.mono_ms
-        have_ms = self._compute_have_time()
-        if have_ms is not None and now.mono_ms >= have_ms:
-            self.flush_have(now)
+        if self._own_index is not None:
+            self._haves.poll(now.mono_ms)
 
     def flush_have(self, now: Instant) -> None:
-        """Broadcast a HAVE for the lanes that have changed. The replica also calls this when it sends a vote (L4)."""
-        pending_ms = self._get_have_pending_time()
-        if pending_ms is None or now.mono_ms < pending_ms:
-            return
-        entries = tuple(self._make_entry(index) for index in self._state.dirty if self._state.lanes[index].chain)
-        late = tuple(sorted(self._state.late))
-        self._state.dirty, self._state.late, self._must_report_floors = {}, {}, False
-        self._have_allowed_ms, self._have_pending_since_ms = now.mono_ms + self._parameters.have_interval_ms, None
-        self._reported_floors = self._state.get_floors()
-        # mutant: have_before_persist.1
-        self._state.effects.append(Broadcast(Have(entries, self._reported_floors, late, self._epoch)))
+        """Broadcast any pending HAVE. The replica calls this when it sends a vote (L4)."""
+        if self._own_index is not None:
+            self._haves.flush(now.mono_ms)
 
     def make_full_have(self) -> Have:
         """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
-        entries = tuple(self._make_entry(index) for index, lane in enumerate(self._state.lanes) if lane.chain)
+        entries = tuple(HaveEntry(index, *lane.top) for index, lane in enumerate(self._state.lanes) if lane.chain)
         return Have(entries if self._own_index is not None else (), self._state.get_floors(), (), self._epoch)
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
         age_ms = self._tip_age_timers_ms[0] if self._tip_age_timers_ms else None
-        return get_earliest(self._fetcher.get_timer(), self._compute_have_time(), self._get_flush_time(), age_ms)
+        have_ms = None if self._own_index is None else self._haves.get_timer()
+        return get_earliest(self._fetcher.get_timer(), have_ms, self._get_flush_time(), age_ms)
 
     # Internals
 
@@ -427,28 +404,6 @@ class Lanes:
 
     def _find_missing(self, lane: ValidatorIndex, tip: Tip, floor: Position) -> Tip | None:
         return self._state.lanes[lane].find_missing(tip, floor)
-
-    def _make_entry(self, index: ValidatorIndex) -> HaveEntry:
-        top = self._state.lanes[index].top
-        return HaveEntry(index, top.position, top.digest)
-
-    @property
-    def _is_have_urgent(self) -> bool:
-        return self._must_report_floors or bool(self._state.late)
-
-    def _get_have_pending_time(self) -> int | None:
-        """Return from when a HAVE accompanies a vote, or None if nothing has changed."""
-        if self._own_index is None or not (self._state.dirty or self._is_have_urgent):
-            return None
-        return (self._have_pending_since_ms or 0) + (0 if self._is_have_urgent else self._have_deferral_ms)
-
-    def _compute_have_time(self) -> int | None:
-        """Return when a HAVE is due without a vote, or None if nothing has changed."""
-        if (pending_ms := self._get_have_pending_time()) is None:
-            return None
-        # mutant: have_before_persist.2
-        linger_ms = self._parameters.have_interval_ms // HAVE_LINGER_DIVISOR
-        return max(self._have_allowed_ms, pending_ms + linger_ms)
 
 
 def _compute_bounds(

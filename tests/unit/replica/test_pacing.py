@@ -54,12 +54,12 @@ def test_L1_P4_E2_quiet_network_certifies_a_transaction_without_waiting_for_a_ti
         assert Have not in sent or Vote in sent
 
 
-def test_P4_L4_busy_network_makes_one_block_and_one_have_per_pace_interval() -> None:
+def test_P4_L4_busy_network_makes_one_block_per_pace_interval_and_few_haves() -> None:
     cluster = LoadedCluster()
     cluster.load(20 * DEFAULTS.pace_ms)
     sent = cluster.count_sent(0)
     assert 18 <= cluster.heights[0] <= 21
-    assert sent[Have] <= cluster.heights[0] + 2
+    assert sent[Have] <= cluster.heights[0] // 2
     assert sent[GetBatches] == 0
 
 
@@ -124,25 +124,21 @@ def test_L1_P4_slow_execution_halves_the_block_and_batch_rates_until_it_recovers
 
 
 class MeasuredCluster(LoadedCluster):
-    def measure(self, busy_percent: int, validators: int = 4) -> tuple[int, int]:
-        """Return the blocks and HAVEs of validator 0 during twenty full paces at a measured load."""
-        for index in range(validators):
+    def measure(self, busy_percent: int) -> int:
+        """Return the number of blocks during twenty full paces at a measured load."""
+        for index in range(4):
             for _ in range(8):
                 self.handle(index, LoadMeasured(busy_percent))
-        self.load(2 * DEFAULTS.pace_ms, validators)
-        height, haves = self.heights[0], self.count_sent(0)[Have]
-        self.load(20 * DEFAULTS.pace_ms, validators)
-        return self.heights[0] - height, self.count_sent(0)[Have] - haves
+        self.load(2 * DEFAULTS.pace_ms)
+        height = self.heights[0]
+        self.load(20 * DEFAULTS.pace_ms)
+        return self.heights[0] - height
 
 
-def test_P4_L4_spare_cpu_gives_up_to_six_times_the_blocks_and_few_haves_until_the_load_returns() -> None:
+def test_P4_spare_cpu_gives_up_to_six_times_the_blocks_until_the_load_returns() -> None:
     cluster = MeasuredCluster()
-    blocks, haves = cluster.measure(busy_percent=10)
-    assert 4 * 20 <= blocks <= 6 * 20 + 1
-    assert haves <= 10
-    blocks, haves = cluster.measure(busy_percent=100)
-    assert 18 <= blocks <= 21
-    assert haves >= 14
+    assert 4 * 20 <= cluster.measure(busy_percent=10) <= 6 * 20 + 1
+    assert 18 <= cluster.measure(busy_percent=100) <= 21
 
 
 def test_L4_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:

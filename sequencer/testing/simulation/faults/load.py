@@ -1,4 +1,4 @@
-"""Changes of load, which make validators choose different paces and defer their HAVEs (P4, L4).
+"""Changes of load, which make validators choose different paces (P4).
 
 A simulated node uses no CPU time. It measures no load and keeps the full pace, except during these faults.
 """

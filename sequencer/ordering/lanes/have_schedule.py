@@ -1,0 +1,116 @@
+"""Decide when this validator broadcasts a HAVE, and which lanes it names (L4).
+
+If every validator announced every lane to every peer, each would receive a quadratic number of entries per block. While
+views succeed, leaders do not wait for HAVEs, and a finalized batch needs none. A batch is therefore *deferred*: it is
+announced only if it stays unfinalized for longer than batches recently have.
+"""
+
+from __future__ import annotations
+
+from sequencer.ordering.lanes.reputation import LaneReputation
+from sequencer.ordering.lanes.state import LanesState
+from sequencer.protocol.host.effects import Broadcast
+from sequencer.protocol.host.peer_messages import Have, HaveEntry
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Epoch, ValidatorIndex
+
+LINGER_DIVISOR = 16
+"""A HAVE waits `have_interval_ms` divided by this value for a vote, whose disk sync and packet it can share."""
+FLOOR_REPORTS_PER_WINDOW = 4
+"""A finalized position causes a HAVE of its own once it has moved by the window divided by this value."""
+LATENCY_SAMPLES = 4
+"""The latency of finalization is averaged over about this many blocks. Nothing is deferred until there are as many."""
+
+
+class HaveSchedule:
+    """Turns the changes that `LanesState` has recorded into HAVE messages."""
+
+    def __init__(
+        self, state: LanesState, reputation: LaneReputation, parameters: Parameters, epoch: Epoch, *, may_defer: bool
+    ) -> None:
+        self._state = state
+        self._reputation = reputation
+        self._parameters = parameters
+        self._epoch = epoch
+        self._may_defer = may_defer
+        self.is_stable = False
+        """Whether recent views have been finalized. Otherwise leaders need HAVEs, and nothing is deferred (P2)."""
+        self._allowed_ms = 0
+        self._pending_since_ms: int | None = None
+        self._is_urgent = False
+        self._reported_floors = state.get_floors()
+        self._samples = self._latency_ms = 0
+
+    def hurry(self) -> None:
+        """Schedule a HAVE that is not deferred. It names only the lanes that are due."""
+        self._is_urgent = True
+
+    def on_floor_advanced(self, index: ValidatorIndex) -> None:
+        """Note that a block has finalized batches of a lane."""
+        lane = self._state.lanes[index]
+        unreported = lane.floor.position - self._reported_floors[index]
+        if unreported * FLOOR_REPORTS_PER_WINDOW >= self._parameters.lane_window:
+            self.hurry()  # The owner needs the new floor to keep pushing (L2).
+        if not lane.chain:
+            self._state.dirty.pop(index, None)
+
+    def on_finalized(self, latency_ms: int) -> None:
+        """Note that a block has been finalized, `latency_ms` after the oldest of its batches arrived."""
+        self._samples = min(self._samples + 1, LATENCY_SAMPLES)
+        capped_ms = min(latency_ms, 2 * self._parameters.view_timeout_base_ms)
+        self._latency_ms += (capped_ms - self._latency_ms) // self._samples
+        if self._pending_since_ms is not None and not self._is_urgent:
+            oldest_ms = self._find_oldest_arrival()
+            self._pending_since_ms = None if oldest_ms is None else max(self._pending_since_ms, oldest_ms)
+
+    def poll(self, now_ms: int) -> None:
+        """Notice new changes, and broadcast a HAVE if one is due without a vote."""
+        if self._pending_since_ms is None and (self._state.dirty or self._is_urgent):
+            self._pending_since_ms = now_ms
+        if (due_ms := self.get_timer()) is not None and now_ms >= due_ms:
+            self.flush(now_ms)
+
+    def flush(self, now_ms: int) -> None:
+        """Broadcast a HAVE if anything is pending."""
+        state, pending_ms = self._state, self._get_pending_time()
+        if pending_ms is None or now_ms < pending_ms:
+            return
+        deferral_ms = self._deferral_ms
+        deferred = {
+            index: None
+            for index in state.dirty
+            if now_ms < state.lanes[index].oldest_added_ms + deferral_ms and self._reputation.is_trusted(index)
+        }
+        tops = ((index, state.lanes[index].top) for index in state.dirty if index not in deferred)
+        entries = tuple(HaveEntry(index, *top) for index, top in tops if state.lanes[index].chain)
+        late, self._reported_floors = tuple(sorted(state.late)), state.get_floors()
+        state.dirty, state.late, self._is_urgent = deferred, {}, False
+        self._allowed_ms = now_ms + self._parameters.have_interval_ms
+        self._pending_since_ms = self._find_oldest_arrival()
+        # mutant: have_before_persist.1
+        state.effects.append(Broadcast(Have(entries, self._reported_floors, late, self._epoch)))
+
+    def get_timer(self) -> int | None:
+        """Return the monotonic time in ms at which a HAVE is due without a vote, or None if nothing has changed."""
+        if (pending_ms := self._get_pending_time()) is None:
+            return None
+        # mutant: have_before_persist.2
+        linger_ms = self._parameters.have_interval_ms // LINGER_DIVISOR
+        return max(self._allowed_ms, pending_ms + linger_ms)
+
+    @property
+    def _deferral_ms(self) -> int:
+        if not (self.is_stable and self._may_defer) or self._samples < LATENCY_SAMPLES:
+            return 0
+        wanted_ms = max(2 * self._latency_ms, self._parameters.have_interval_ms // 2)
+        return min(wanted_ms, 2 * self._parameters.view_timeout_base_ms)
+
+    def _get_pending_time(self) -> int | None:
+        """Return from when a HAVE accompanies a vote, or None if nothing has changed."""
+        if not (self._state.dirty or self._is_urgent):
+            return None
+        return (self._pending_since_ms or 0) + (0 if self._is_urgent else self._deferral_ms)
+
+    def _find_oldest_arrival(self) -> int | None:
+        """Return when the oldest unfinalized batch of the unannounced lanes arrived."""
+        return min((self._state.lanes[index].oldest_added_ms for index in self._state.dirty), default=None)
