@@ -37,7 +37,7 @@ Archive = Annotated[
 ]
 Retain = Annotated[
     int | None,
-    Option(metavar="N", min=1, max=10**9, help="Blocks with transactions that each node retains (default 10,000)."),
+    Option(metavar="N", min=1, max=10**9, help="Blocks with transactions that each node retains (default 40,000)."),
 ]
 RetainBytes = Annotated[
     int | None,

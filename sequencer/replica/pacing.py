@@ -32,11 +32,11 @@ class Pacer:
         scaled_ms = -(-self.max_pace_ms * (TARGET_BUSY_PERCENT + busy_percent) // (2 * TARGET_BUSY_PERCENT))
         self.max_pace_ms = min(max(scaled_ms, -(-full_ms // MIN_PACE_DIVISOR)), full_ms)
 
-    def update(self, execution_delay_ms: int, *, is_awaiting_executors: bool) -> None:
-        """Take the latest execution delay. Executors get the full pace, because their deadlines count blocks."""
+    def update(self, execution_delay_ms: int, *, has_executors: bool) -> None:
+        """Take the latest execution delay. Executors need the full pace, because their deadlines count blocks."""
         # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
         self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
-        if is_awaiting_executors:
+        if has_executors:
             self.max_pace_ms = self._parameters.pace_ms
 
     @property

@@ -274,7 +274,8 @@ class StepLoop:
     def apply_pacing(self) -> None:
         """Pass the current intervals to consensus and to this validator's lane (L1, P4)."""
         epoch, pacer = self._epoch, self._services.pacer
-        pacer.update(self._services.mempool.execution_delay_ms, is_awaiting_executors=bool(epoch.engine.pending))
+        has_executors = bool(epoch.engine.genesis.item_rules.executor_sets)
+        pacer.update(self._services.mempool.execution_delay_ms, has_executors=has_executors)
         epoch.consensus.set_pace_range(pacer.min_pace_ms, pacer.max_pace_ms)
         if epoch.lanes.own is not None:
             epoch.lanes.own.interval_ms = pacer.batch_interval_ms

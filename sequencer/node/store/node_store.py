@@ -84,7 +84,7 @@ MIN_SEGMENT_HEIGHTS = 32
 """A block segment is rotated after a quarter of the retained heights or after this many, whichever is more."""
 MIN_RETAINED_SEGMENTS = 8
 """Segments are small enough for this many to fit in `retain_bytes`."""
-DEFAULT_RETAIN_HEIGHTS = 10_000
+DEFAULT_RETAIN_HEIGHTS = 40_000
 DEFAULT_RETAIN_EMPTY_HEIGHTS = 500_000
 DEFAULT_RETAIN_BYTES = 2 << 30
 MIN_RETAIN_BYTES = 1 << 20

@@ -165,7 +165,7 @@ def make_genesis(
     payers += [each.public_key for each in executors if each.rollup in watched]
     seat_owners = [each.stake_account for each in executors if each.stake_account]
     controllers = [CONTROLLER.public_key] if config.is_development else []
-    parameters = _scale_timing(config.validators)
+    parameters = _scale_timing(config.validators) if config.has_public_keys else Parameters()
     if clients:
         parameters = replace(parameters, max_blocking_heights=CLIENT_BLOCKING_HEIGHTS)
     if config.is_development:
@@ -261,7 +261,7 @@ def _make_rollups(
 
 
 def _scale_timing(validators: int) -> Parameters:
-    """Return longer intervals for a larger committee, in which each validator has less CPU and more messages."""
+    """Return longer intervals for a larger devnet, in which each validator has less CPU and more messages."""
     defaults, scale = Parameters(), max(1, validators / DEFAULT_TIMING_VALIDATORS)
     names = (
         "view_timeout_base_ms",

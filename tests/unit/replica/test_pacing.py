@@ -154,10 +154,10 @@ def test_L4_deferred_have_is_sent_when_its_batch_stays_unfinalized() -> None:
     assert cluster.count_sent(1)[Have] == haves + 1
 
 
-def test_P4_pace_limit_is_lifted_while_bundles_await_verdicts() -> None:
+def test_P4_network_with_executors_has_no_pace_limit() -> None:
     pacer = Pacer(DEFAULTS)
     pacer.on_load(0)
-    pacer.update(0, is_awaiting_executors=False)
+    pacer.update(0, has_executors=False)
     assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms // 2, DEFAULTS.batch_interval_ms // 2)
-    pacer.update(0, is_awaiting_executors=True)
+    pacer.update(0, has_executors=True)
     assert (pacer.max_pace_ms, pacer.batch_interval_ms) == (DEFAULTS.pace_ms, DEFAULTS.batch_interval_ms)
