@@ -33,8 +33,9 @@ from sequencer.sdk.transport import Backoff
 PREDECESSOR = "PREDECESSOR"
 CLOSED = "CLOSED"
 
-REQUEST_INTERVAL_SECONDS = 0.04
-"""The minimum time between requests to a node. A quiet sender never waits, and a busy one sends larger requests."""
+PAUSE_PER_ITEM_SECONDS = 0.015
+MAX_PAUSE_SECONDS = 0.04
+"""The pause after a request to a node grows with its items. A quiet sender never waits, and a busy one sends more."""
 MIN_TARGET_BYTES = 16 << 10
 MAX_TARGET_BYTES = MAX_REQUEST_BYTES - MAX_ITEM_BYTES - 8 * MAX_REQUEST_ITEMS
 """Leaves space for the item that crosses the target and for the framing."""
@@ -203,7 +204,7 @@ class SendQueue:
                     is_full = size >= node.target_bytes or len(batch) == MAX_REQUEST_ITEMS
         if not batch:
             return None
-        node.next_request_at = now + REQUEST_INTERVAL_SECONDS
+        node.next_request_at = now + min(PAUSE_PER_ITEM_SECONDS * len(batch), MAX_PAUSE_SECONDS)
         return self.make_request(node, batch)
 
     def make_request(self, node: NodeQueue, batch: Sequence[_Transaction] = ()) -> SubmitRequest:

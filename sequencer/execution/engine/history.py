@@ -25,7 +25,7 @@ from sequencer.protocol.state.tree_proof import prove
 
 PROOF_HEIGHTS = 256
 """The maximum number of recent heights that can be queried and proven."""
-MAX_HISTORY_BYTES = 48 << 20
+MAX_HISTORY_BYTES = 24 << 20
 """The memory for tree nodes that only older versions use. A transfer in a large state replaces about 4 KB."""
 MIN_PROOF_HEIGHTS = 8
 """Retained regardless of their size, because proofs refer to the certified height, which trails execution."""

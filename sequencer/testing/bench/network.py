@@ -55,6 +55,8 @@ class Activity:
     messages: float
     """Messages received from other validators."""
     syncs: float
+    stolen_seconds: float
+    """The mean time per core that a hypervisor has given to other machines."""
 
     def __sub__(self, earlier: Activity) -> Activity:
         return Activity(*map(operator.sub, astuple(self), astuple(earlier)))
@@ -105,6 +107,7 @@ class BenchReport:
             result["cpu_v_per_block"] = round(1e6 * self.cpu_seconds / blocks / self.verify_us, 1)
             result["messages_per_block"] = round(self.activity.messages / blocks, 1)
             result["syncs_per_block"] = round(self.activity.syncs / blocks, 1)
+            result["steal_pct"] = round(100 * self.activity.stolen_seconds / self.activity.seconds, 1)
         if self.executed_per_s is not None:
             result["executed_per_s"] = self.executed_per_s
         if self.bare_vm_us is not None and self.cpu_seconds:
@@ -148,7 +151,8 @@ class BenchNetwork:
         values = {sample.labels.get("event", sample.name): sample.value for sample in samples}
         messages = sum(values.get(f"{channel.value}_received", 0) for channel in Channel)
         blocks, syncs = values["sequencer_executed_height"], values["sequencer_store_syncs_total"]
-        return Activity(time.monotonic(), blocks, messages, syncs)
+        stolen = statistics.fmean(getattr(core, "steal", 0.0) for core in psutil.cpu_times(percpu=True))
+        return Activity(time.monotonic(), blocks, messages, syncs, stolen)
 
     def _get_processes(self) -> list[psutil.Process]:
         require_running(self.nodes)
