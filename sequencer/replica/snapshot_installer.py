@@ -19,6 +19,7 @@ from sequencer.protocol.host.events import (
     Event,
     ExecutorVotesReceived,
     ItemsGossiped,
+    LoadMeasured,
     MessageReceived,
     PeerDisconnected,
     TimerFired,
@@ -82,10 +83,10 @@ class SnapshotInstaller:
     def defer(self, event: Event) -> None:
         """Queue an event until the installation ends.
 
-        Timer events are discarded, and network messages are dropped beyond the limit. Local events and the first HELLO
-        of each connection are always queued.
+        Periodic events are discarded, and network messages are dropped beyond the limit. Other local events and the
+        first HELLO of each connection are always queued.
         """
-        if isinstance(event, TimerFired):
+        if isinstance(event, TimerFired | LoadMeasured):
             return
         if isinstance(event, PeerDisconnected):
             self._hello_peers.discard(event.peer)

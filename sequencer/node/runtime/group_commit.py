@@ -21,7 +21,7 @@ import trio
 from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.node.store.interface import Store, StoreEffect
-from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
+from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistBlock, PersistClaims
 
 MAX_PENDING_EFFECTS = 4_096
 MAX_PENDING_BYTES = 64 << 20
@@ -89,15 +89,17 @@ class GroupCommit:
         self._release_all(ready)
         if self._deferred and is_due:
             group, self._deferred = self._deferred, []
-            is_inline = self._may_write_inline()
+            is_inline = self._may_write_inline(group)
             self._queued_writes += len(group)
             if is_inline:
                 self._write_inline(group)
             else:
                 self._queue.put(group)
 
-    def _may_write_inline(self) -> bool:
+    def _may_write_inline(self, group: list[StoreEffect]) -> bool:
         if self._queued_writes or self._waiting_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
+            return False
+        if any(isinstance(effect, (InstallSnapshot, PersistClaims)) for effect in group):  # They grow with the state.
             return False
         return min(self._recent_seconds) < FAST_WRITE_SECONDS and max(self._recent_seconds) < SLOW_WRITE_SECONDS
 

@@ -77,10 +77,10 @@ class ItemChecker:
     async def run(self, wake: Callable[[], None]) -> None:
         """Verify large chunks in a worker thread until cancelled. Call `wake` whenever `has_work` may become true."""
         limiter = trio.CapacityLimiter(1)  # Other users of threads must not be able to delay the checks.
-        with self._to_worker, self._for_worker:
-            async for chunk in self._for_worker:
-                chunk.results = await trio.to_thread.run_sync(chunk.verify, limiter=limiter)
-                wake()
+        # The channel is never closed, because the driver can run another slice after this task was cancelled.
+        async for chunk in self._for_worker:
+            chunk.results = await trio.to_thread.run_sync(chunk.verify, limiter=limiter)
+            wake()
 
     @property
     def has_work(self) -> bool:

@@ -129,7 +129,7 @@ class BlockStore:
     def _find_mismatch(self, index: BlockIndex) -> str | None:
         """Return the counter name for an inconsistency that requires rebuilding the index, or None."""
         end = index.get_indexed_end()
-        if end is not None and end > self._writer.end:
+        if end is not None and end > self._writer.estimate_frames_end():
             return "index_ahead"
         # A power loss can roll back the index's last pruning after the segment files were deleted.
         return None if set(index.get_segment_numbers()) <= set(self.get_segment_numbers()) else "index_unpruned"

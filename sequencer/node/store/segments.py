@@ -49,19 +49,20 @@ class SegmentWriter:
         # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
         disk.rewrite(get_segment_path(directory, self.number))
         self._file = AppendFile(get_segment_path(directory, self.number), disk, is_padded=True)
-        self._remove_padding()
         self._created, self._removed = len(list_segments(directory)), 0
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
-    def _remove_padding(self) -> None:
-        """Truncate the zeros that a crash has left, so that `end` shows whether indexed frames were lost."""
-        start = max(0, self._file.size - 2 * PADDING_BYTES)
+    def estimate_frames_end(self) -> FrameLocation:
+        """Return `end` without the padding that a crash has left, but with room for a checksum that ends with zeros.
+
+        A frame can end with even more zeros, so only a scan of the frames may decide where to truncate.
+        """
+        start = max(0, self._end - 2 * PADDING_BYTES)
         with wrap_os_errors("read", self._file.path), self._file.path.open("rb") as file:
             tail = try_read(lambda: os.pread(file.fileno(), 2 * PADDING_BYTES, start))
-        # The last frame's checksum may end with zeros. The caller truncates the rest once it has found that frame.
-        if tail is not None and (size := start + len(tail.rstrip(b"\0")) + CHECKSUM_BYTES) < self._file.size:
-            self._file.truncate(size)
+        size = self._end if tail is None else start + len(tail.rstrip(b"\0")) + CHECKSUM_BYTES
+        return FrameLocation(self.number, min(size, self._end), 0)
 
     def append(self, frame: bytes) -> FrameLocation:
         """Buffer a frame and return the location that it will have after `write`."""

@@ -229,7 +229,11 @@ def read_records(path: Path) -> tuple[FinalizedMark, tuple[VoteRecord, ...]]:
         if not segments:
             raise UnusableVoteLogError(f"vote log is missing: no segment in {path.name}/", check="vote_log.missing")
         path = segments[-1][1]
-    content = read_segment(path)
+    try:
+        content = read_segment(path)
+    except UnusableVoteLogError:
+        # A running node can fill padding that was already read, and then write beyond it. That looks like corruption.
+        content = read_segment(path)
     return content.mark, content.records
 
 

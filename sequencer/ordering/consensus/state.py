@@ -109,7 +109,7 @@ class ConsensusState:
         """The certificate that made this node enter the current view, or None at startup (F1, F3)."""
         self.clock: ViewClock = make_view_clock(self.view, self.finality.view, committee, parameters, 0, 0)
         self.min_pace_ms, self.max_pace_ms = 0, parameters.pace_ms
-        """A lower bound on the time between blocks, raised while this node is slow to execute them (P4)."""
+        """The execution delay and the pace limit, which bound the time between this node's blocks (P4)."""
         self.is_cut_frozen = False
         """Whether to propose only empty blocks, because of `is_halted` or because delivery lags (O1)."""
         self.is_awaiting_execution = False

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 import trio
@@ -16,7 +17,7 @@ from sequencer.node.runtime import group_commit
 from sequencer.node.runtime.group_commit import MAX_DEFERRED_BYTES, MAX_PENDING_BYTES, RECENT_WRITES, GroupCommit
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import StoreError
-from sequencer.protocol.host.effects import Effect, PersistBatch
+from sequencer.protocol.host.effects import Effect, InstallSnapshot, PersistBatch, PersistClaims
 from tests.support.node_fakes import GatedStore, make_send
 from tests.support.store import make_batch
 from tests.support.waiting import wait_until
@@ -130,3 +131,16 @@ async def test_D2_failed_write_on_the_event_loop_releases_nothing_and_is_raised_
     with pytest.raises(StoreError):
         await commit.run()
     assert released == []
+
+
+UNUSED: Any = None
+
+
+@pytest.mark.parametrize("effect", [InstallSnapshot(UNUSED, b""), PersistClaims(UNUSED, range(1))])
+async def test_write_that_grows_with_the_state_never_blocks_the_event_loop(effect: StoreEffect) -> None:
+    store = TimedStore()
+    commit = GroupCommit(store, lambda _: None, CollectorRegistry(), nullcontext)
+    commit._recent_seconds.extend([0] * RECENT_WRITES)
+    commit.submit([effect])
+    assert store.is_inline == []
+    assert commit._queue.get_nowait() == [effect]

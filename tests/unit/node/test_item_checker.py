@@ -89,3 +89,11 @@ async def test_check_completes_if_every_slice_ends_after_one_item(
     harness.checker.add(CheckItems(1, items := make_items(3)))
     await harness.run_until(1)
     assert harness.reports == [ItemsChecked(1, check_items(items, GENESIS.item_rules, VERIFY))]
+
+
+async def test_slice_that_runs_after_the_worker_was_cancelled_does_not_fail(harness: Harness) -> None:
+    """When a node stops, a driver that was already woken runs one more slice."""
+    await harness.run_until(0)
+    harness.checker.add(CheckItems(1, make_items(CHUNK)))
+    harness.checker.run_slice()
+    assert harness.reports == []

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from sequencer.node.store.disk import Disk, Durability
+from sequencer.node.store.encoding import FrameKind, encode_frame
 from sequencer.node.store.index import BlockIndex
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.segments import get_segment_path
@@ -543,3 +544,17 @@ def test_R1_padding_left_by_a_crash_is_not_corruption_and_hides_no_lost_block(
     (home / "index.sqlite").unlink()
     with closing(NodeStore(home, Disk())) as store:
         assert list(store.load().blocks) == chain.blocks
+
+
+def test_R1_last_frame_that_ends_with_many_zeros_is_not_taken_for_padding(tmp_path: Path) -> None:
+    """A lane's owner can choose a batch whose checksum is zero."""
+    home, frame = make_home(tmp_path), encode_frame(FrameKind.EVIDENCE, bytes.fromhex("15aa2c16") + bytes(8))
+    assert frame.endswith(bytes(12))
+    with closing(NodeStore(home, Disk())) as store:
+        store.perform([PersistBatch(make_batch(1, 1))])
+    segment = get_segment_path(home / "blocks", 1)
+    frames = segment.read_bytes() + frame
+    segment.write_bytes(frames + bytes(1_000))
+    for _ in range(2):
+        NodeStore(home, Disk()).close()
+        assert segment.read_bytes() == frames

@@ -256,3 +256,21 @@ def test_failed_sync_raises_store_error_that_names_the_file(tmp_path: Path) -> N
     with pytest.raises(StoreError, match=r"00000001\.log") as caught:
         log.sync()
     assert caught.value.check == "disk.sync"
+
+
+def test_reader_that_a_running_node_overtakes_does_not_report_corruption(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log, read_bytes = make_log(tmp_path, views=1), Path.read_bytes
+
+    def read_during_two_writes(path: Path) -> bytes:
+        monkeypatch.undo()
+        start = read_bytes(path)[: log.position[1] + 8]
+        for view in (2, 3):
+            log.append(make_vote(NOTARIZE, view))
+            log.sync()
+        return start + read_bytes(path)[len(start) :]
+
+    monkeypatch.setattr(Path, "read_bytes", read_during_two_writes)
+    assert len(read_records(tmp_path / "votes")[1]) == 3
+    log.close()

@@ -20,6 +20,7 @@ from sequencer.protocol.host.effects import Effect, InstallSnapshot
 from sequencer.protocol.host.events import (
     Event,
     ItemsGossiped,
+    LoadMeasured,
     MessageReceived,
     PeerConnected,
     PeerDisconnected,
@@ -240,3 +241,9 @@ def test_I11_deferred_batches_are_limited_in_bytes() -> None:
     installer.defer(have)
     *batches, last = installer.end()[1]
     assert (len(batches) * size, last) == (128 << 20, have)
+
+
+def test_periodic_events_do_not_pile_up_during_an_installation() -> None:
+    installer = begin()
+    installer.defer(LoadMeasured(0))
+    assert installer.end()[1] == ()
