@@ -75,7 +75,7 @@ class GroupCommit:
 
     def submit(self, effects: Iterable[Effect]) -> None:
         """Queue effects. An effect with no write ahead of it is released immediately. `run` raises any failure."""
-        is_awaited, ready = False, []
+        is_awaited, ready = False, list[Effect]()
         for effect in effects:
             if isinstance(effect, StoreEffect):
                 self._deferred.append(effect)

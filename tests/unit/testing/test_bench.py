@@ -105,7 +105,7 @@ def test_cost_is_cpu_time_per_final_transaction() -> None:
 
 
 def test_cost_per_block_covers_only_the_blocks_of_the_run() -> None:
-    activity = Activity(12, 130, 1_900, 700) - Activity(10, 30, 400, 300)
+    activity = Activity(12, 130, 1_900, 700, 0) - Activity(10, 30, 400, 300, 0)
     result = BenchReport([LoadReport(5, 1)], 1, 0, [50], 100, activity=activity).to_json()
     names = ("blocks_per_s", "cpu_v_per_block", "messages_per_block", "syncs_per_block")
     assert [result[name] for name in names] == [50, 200, 15, 4]
