@@ -72,7 +72,7 @@ if TYPE_CHECKING:
 MIN_SNAPSHOTS_PER_RETENTION = 4
 """Blocks above the second newest snapshot cannot be pruned, so several snapshots must fall within `retain_bytes`."""
 MAINTENANCE_SECONDS = 1.0
-"""The interval at which the store indexes recent writes and prunes old ones, and at which disputes are logged."""
+"""The interval at which the store indexes recent writes and prunes old ones."""
 
 NetworkFactory: TypeAlias = Callable[[NetworkConfig], Network]
 
@@ -344,7 +344,7 @@ async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
         for dispute in replica.engine.disputes[logged:]:
             publisher.on_alarm(dispute.describe(replica.engine.genesis))
             logged += 1
-        await trio.sleep(MAINTENANCE_SECONDS)
+        await publisher.wait_for_update(publisher.update_count)
 
 
 async def _maintain_store(store: NodeStore, log: FilteringBoundLogger) -> None:

@@ -261,8 +261,7 @@ class Lanes:
         """Validate and store a batch pushed by its owner (L3)."""
         self._receiver.on_batch(peer, batch, now)
         self._push_positions[peer] = batch.header.position
-        if peer in self._state.dirty and not self._reputation.is_trusted(peer):
-            self._haves.hurry()  # Leaders wait for HAVEs before they propose a penalized lane (L8).
+        self._announce_if_penalized(peer)
         if self._parameters.tip_age_ms:
             self._tip_age_timers_ms.append(now.mono_ms + self._parameters.tip_age_ms)
 
@@ -286,6 +285,7 @@ class Lanes:
         self._verify_have(have)
         for late in have.late:
             self._reputation.on_complaint(peer, late)
+            self._announce_if_penalized(late)
         own_held, state = 0, self._state
         for entry in have.entries:
             if entry.position > state.lanes[entry.lane].floor.position:
@@ -354,6 +354,12 @@ class Lanes:
         return get_earliest(self._fetcher.get_timer(), have_ms, self._get_flush_time(), age_ms)
 
     # Internals
+
+    def _announce_if_penalized(self, lane: ValidatorIndex) -> None:
+        """End the lane's deferral if leaders wait for HAVEs before they propose it (L4, L8)."""
+        if lane in self._state.dirty and not self._reputation.is_trusted(lane):
+            self._haves.hurry()
+            self.output.availability_changed = True  # The step loop then recomputes the timer.
 
     def _get_fetch_delay(self, lane: ValidatorIndex, tip: Tip) -> int:
         """Return how many ms to wait for a push. It can arrive only if its connected owner pushed no later one (L6)."""
