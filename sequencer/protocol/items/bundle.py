@@ -384,7 +384,7 @@ class Bundle(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def reference_count(self) -> int:
-        return len(list(self._references))
+        return sum(1 for _ in self._references)
 
     @property
     def has_references(self) -> bool:

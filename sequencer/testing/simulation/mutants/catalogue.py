@@ -184,7 +184,7 @@ _DATA = (
         "I14",
         Edit("$NOW + $_", "$NOW + 1"),
         options=_byzantine("flooding_peer"),
-        seed=1,
+        seed=2,
     ),
     Mutant("faulty_sync_peer_retried", "I14", DROP, seed=4, options=_byzantine("forging_server")),
     Mutant(
@@ -312,7 +312,7 @@ _EVIDENCE = (
         "X5",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_BATCH)"),
         options=_byzantine("forking_lane"),
-        seed=22,
+        seed=19,
     ),
 )
 
@@ -386,7 +386,7 @@ _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_byzantine("boundary_leader")),
     Mutant("suffix_batches_accepted", "E4", Edit("$_ != $_", "False"), options=_byzantine("boundary_leader"), seed=1),
     # The engine would refuse the block and stop the node, so its check is removed too.
-    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=2),
+    Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=0),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
     Mutant(
         "executor_key_not_replaced",
@@ -454,13 +454,13 @@ _ENCRYPTION = (
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
 _EVM = (
-    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=2),
+    Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=1),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM),
     Mutant(
         "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
     ),
     Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
-    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=2),
+    Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=3),
     Mutant(
         "evm_excess_forgotten",
         "A42",
