@@ -1,0 +1,44 @@
+# Runs .ci/run, which installs the remaining tools and then runs lint, types and all tests.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The script installs Debian packages as root. Ubuntu has Chromium only as a snap, which a test cannot drive.
+    container:
+      image: rust:1.94.1-trixie
+      # Fault injection creates network namespaces, and Chromium needs more shared memory than the default.
+      options: --init --privileged --shm-size 1g
+    steps:
+      - name: Install Python and the components of Rust
+        run: |
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends python3 python3-pip python3-venv
+          rustup component add clippy rustfmt
+      - uses: actions/checkout@v4
+      - name: Trust the checkout, which belongs to another user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.25"
+          cache: false
+      - name: Keep the builds of Rust and geth
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/shared-sequencer-node
+          key: builds-${{ runner.arch }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth.py') }}
+          restore-keys: builds-${{ runner.arch }}-
+      - run: .ci/run
