@@ -8,7 +8,6 @@ that commands without keys start quickly.
 from __future__ import annotations
 
 import os
-import re
 import stat
 import sys
 from pathlib import Path
@@ -110,8 +109,6 @@ def read_key(path: Path, passphrase: bytes | None = None, key_type: KeyType = "E
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     pem = _read_secret(path)
-    if re.fullmatch(rb"[0-9a-fA-F]{64}", pem.strip()):
-        raise KeyFileError(path, "hex key files are no longer supported; use a PKCS#8 PEM file", "old_key_format")
     is_encrypted = b"-----BEGIN ENCRYPTED PRIVATE KEY-----" in pem
     if is_encrypted and not passphrase:
         problem = f"the key is encrypted; pass --passphrase-file FILE or set {PASSPHRASE_VARIABLE}"

@@ -42,7 +42,7 @@ def test_encrypted_key_requires_its_passphrase(path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("content", "reason"),
-    [(SEED.hex(), "old_key_format"), (PEM[:60], "invalid_key"), (PEM.replace("K2Vw", "K2Vu"), "invalid_key")],
+    [(SEED.hex(), "invalid_key"), (PEM[:60], "invalid_key"), (PEM.replace("K2Vw", "K2Vu"), "invalid_key")],
     ids=["hex", "truncated", "X25519"],
 )
 def test_file_without_an_ed25519_pem_key_is_rejected(path: Path, content: str, reason: str) -> None:
