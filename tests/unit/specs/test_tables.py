@@ -104,7 +104,8 @@ def read_field_tables(document: str) -> dict[str, list[str]]:
 def read_parameters(text: str) -> list[tuple[str, int]]:
     """Return name and default of every parameter, in the order of the table."""
     (rows,) = read_tables(get_section(text, "Parameters"))
-    return [(strip_code(row[1]), json.loads(row[2])) for row in rows]
+    assert [int(row[0]) for row in rows] == list(range(len(rows)))
+    return [(strip_code(row[2]), json.loads(row[3])) for row in rows]
 
 
 DEFAULTS = [(field.name, field.default) for field in structs.fields(Parameters)]
