@@ -10,11 +10,16 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.protocol.host.effects import PublishExecutorVotes
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester
+from sequencer.replica.attestation.attestation_exchange import AttestationExchange
+from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.executors import cluster
+from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS
+from sequencer.testing.simulation.executors.checkers import ExecutorChecker
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
@@ -86,9 +91,43 @@ def test_A13_executor_attests_nothing_while_it_downloads_old_blocks(monkeypatch:
     assert min(heights) > 115 - parameters.max_delivery_lag
 
 
-def test_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attester, "HEARTBEAT_HEIGHTS", 10**9)
+    assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "A13"
+    monkeypatch.setattr(AttestationChecker, "_check_due", lambda *_: None)
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "I19"
+
+
+def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ExecutionEngine, "get_certified_height", lambda engine, rollup: engine.height)
+    assert "no roots" in run_seed(HONEST_SEED, CALM).violations[0].detail
+
+
+def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    poll = AttestationExchange.poll
+    monkeypatch.setattr(AttestationExchange, "poll", lambda exchange, lag, now: poll(exchange, 0, now))
+    options = SimulationOptions(plan=(CRASH,), parameters=replace(PARAMETERS, max_delivery_lag=8))
+    assert "lagged" in run_seed(HONEST_SEED, options).violations[0].detail
+
+
+def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
+    simulation = Simulation(HONEST_SEED, CALM)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ExecutionEngine, "is_frozen", lambda engine, rollup: engine.height > 2)
+        patch.setattr(attester.Attester, "_can_attest", lambda self: True)
+        patch.setattr(ExecutorChecker, "_check_state", lambda *_: None)
+        assert "frozen" in simulation.run().violations[0].detail
+
+
+def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    predict = Speculation.predict
+
+    def equivocate(speculation: Speculation, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+        verdicts = list(predict(speculation, certified))
+        return [*verdicts, *(replace(each, verdict=Verdict.NO, reason="X@x", outputs=()) for each in verdicts)]
+
+    monkeypatch.setattr(Speculation, "predict", equivocate)
+    assert "two verdicts" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
 def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,6 +14,7 @@ from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.clients import Clients
+from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -60,7 +61,7 @@ class ExecutorCluster:
         self.recovery = RecoveryChecker(
             history, reference, environment.scheduler, clients.workload, self.nodes, self.checker.counts
         )
-        for observer in (recorder, NodeHealthChecker(history), self.checker):
+        for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history)):
             observers.add(observer)
 
     def _add_nodes(

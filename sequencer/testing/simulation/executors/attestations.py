@@ -1,0 +1,69 @@
+"""Check what honest executors sign, and when they must or must not sign it (A9, A12, A13, A14)."""
+
+from __future__ import annotations
+
+from sequencer.protocol.host.effects import Effect, PublishExecutorVotes, StoreExecution
+from sequencer.protocol.host.events import Event
+from sequencer.protocol.items.attestation import Attestation, HeartbeatAttestation, RootAttestation, VerdictAttestation
+from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.replica import Replica
+from sequencer.testing.simulation.checkers.history import RunHistory
+from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
+
+
+class AttestationChecker(Observer):
+    """Compares the votes that an honest executor publishes after an event with its state at that moment."""
+
+    def __init__(self, history: RunHistory) -> None:
+        self._history = history
+        self._verdicts: dict[tuple[int, Digest, Digest], Digest] = {}
+        """The verdict that each node has signed for a bundle and an assumption, also before a restart."""
+
+    def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
+        if type(node) is not Executor or node.replica is None or event is None:
+            return
+        published = (each for each in effects if isinstance(each, PublishExecutorVotes))
+        signed = [vote.attestation for each in published for vote in each.votes]
+        executed = [each.block for each in effects if isinstance(each, StoreExecution)]
+        if not signed and not executed:
+            return
+        obstacle = _find_obstacle(node, node.replica)
+        if obstacle is None and executed and executed[-1].header.height == node.replica.engine.height:
+            self._check_due(node, node.replica, executed[-1], signed)
+        elif obstacle is not None and signed:
+            self._history.report(obstacle[0], node.replica.engine.height, node.index, f"attested {obstacle[1]}")
+        for attestation in signed:
+            if isinstance(attestation, VerdictAttestation):
+                self._check_verdict(node, node.replica.engine.height, attestation)
+
+    def _check_verdict(self, node: Executor, height: Height, verdict: VerdictAttestation) -> None:
+        earlier = self._verdicts.setdefault((node.index, verdict.bundle_id, verdict.assumption), verdict.digest)
+        if earlier != verdict.digest and not node.downloads:  # A lying majority can hand it any state (A49).
+            self._history.report("A9", height, node.index, "signed two verdicts under one assumption")
+
+    def _check_due(self, node: Executor, replica: Replica, block: ExecutedBlock, signed: list[Attestation]) -> None:
+        """Check the heartbeat and the roots of the newest block. They do not depend on the wall clock."""
+        rollup, height = node.identity.rollup, block.header.height
+        if block.header.is_closing:
+            return  # The executor may have had no seat in the epoch that this block ends (A52).
+        kinds = {type(each) for each in signed if each.number == height}
+        if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
+            self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")
+        if block.is_checkpoint and block.decisions and RootAttestation not in kinds:
+            self._history.report("A13", height, node.index, "signed no roots at a checkpoint")
+
+
+def _find_obstacle(node: Executor, replica: Replica) -> tuple[str, str] | None:
+    """Return the rule and the reason why the executor must not attest now, if there is one."""
+    engine, identity, statistics = replica.engine, node.identity, replica.get_statistics()
+    seats = engine.genesis.item_rules.executor_sets.get(identity.rollup)
+    if seats is None or identity.signer.public_key not in seats.public_keys:
+        return "A9", "without a seat"
+    if engine.is_frozen(identity.rollup) or statistics.alarm is not None:
+        return "A12", "for a frozen rollup"
+    newest = max(statistics.finalized_height, statistics.certified_height)
+    if newest - engine.height > engine.genesis.parameters.max_delivery_lag:
+        return "A13", "while it lagged"
+    return None
