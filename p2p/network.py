@@ -28,7 +28,9 @@ from p2p.limits import PeerLimits
 from p2p.noise_socket import MessageSocket
 from p2p.protocols import (
     GOSSIP_PUBLISH_SECONDS,
+    HEARTBEAT_SECONDS,
     MIN_NETWORK_ID_BYTES,
+    SILENCE_SECONDS,
     VERDICT_PUBLISH_SECONDS,
     ChannelName,
     TopicName,
@@ -108,8 +110,8 @@ class NetworkConfig:
     """The minimum interval between publications on the `items` topic."""
     verdict_publish_seconds: float = VERDICT_PUBLISH_SECONDS
     """The minimum interval between publications on the `verdicts` topic."""
-    heartbeat_seconds: float = 1.0
-    silence_seconds: float = 4.0
+    heartbeat_seconds: float = HEARTBEAT_SECONDS
+    silence_seconds: float = SILENCE_SECONDS
     """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.1
     max_backoff_seconds: float = 0.5

@@ -16,6 +16,9 @@ MIN_NETWORK_ID_BYTES: Final = 8
 """The length of the network id prefix that appears in protocol ids."""
 PARTIAL_MESSAGE_SECONDS: Final = 20.0
 """The time allowed between the first and last byte of a message, which stops slowloris attacks."""
+HEARTBEAT_SECONDS: Final = 1.0
+SILENCE_SECONDS: Final = 4.0
+"""A connection is closed after it has received nothing for this long."""
 
 MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""

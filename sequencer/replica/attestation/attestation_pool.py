@@ -227,11 +227,10 @@ class AttestationPool:
                 yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
 
     def _get_urgent_height(self, attestation: Attestation) -> Height | None:
-        """Return the height from which further delay would let faulty leaders force a timeout (A21)."""
         deadline = None
         if isinstance(attestation, VerdictAttestation):
             deadline = self._state.get_deadline(attestation.bundle_id)
-        return None if deadline is None else deadline - self._genesis.item_rules.min_decide_within + 1
+        return None if deadline is None else compute_urgent_height(deadline, self._genesis.item_rules.min_decide_within)
 
     def _is_assumption_final(self, attestation: Attestation) -> bool:
         """Return whether the log has fixed the bundle's assumption.
@@ -388,3 +387,8 @@ def _count_outputs(attestation: Attestation) -> int:
 
 def _count_signers(tallies: Iterable[_Tally]) -> Counter[int]:
     return Counter(executor for tally in tallies for executor in tally.signatures)
+
+
+def compute_urgent_height(deadline: Height, min_decide_within: int) -> Height:
+    """Return the height from which further delay would let faulty leaders force a timeout (A21)."""
+    return deadline - min_decide_within + 1

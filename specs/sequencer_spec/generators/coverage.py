@@ -1,7 +1,8 @@
 """Build the table that says what checks each requirement.
 
 Vectors name their requirements themselves. The files in `specs/coverage/` list the other checks by requirement id, as
-`simulator: MODULE`, `rpc: CHECK` or `test: PATH::NAME`.
+`simulator: MODULE`, `rpc: CHECK` or `test: PATH::NAME`. `specs/implementation.toml` lists the requirements that are not
+part of the protocol.
 """
 
 from __future__ import annotations
@@ -19,6 +20,15 @@ KINDS = ("vector", "simulator", "rpc", "test", "uncovered")
 
 
 @dataclass(frozen=True)
+class Exclusion:
+    """A group of requirements that bind only this node."""
+
+    reason: str
+    ids: list[str]
+    """Names of documents, sections and requirements."""
+
+
+@dataclass(frozen=True)
 class Coverage:
     """The requirements and their checks."""
 
@@ -26,6 +36,25 @@ class Coverage:
     vectors: dict[str, Counter[str]]
     """For each requirement or section id, the number of cases in each vector file."""
     checks: dict[str, str]
+    exclusions: dict[str, Exclusion]
+
+    def list_excluded(self, exclusion: Exclusion) -> list[str]:
+        """Return the ids of the requirements in a group."""
+        return [
+            each
+            for section in self.sections
+            for each in section.requirements
+            if {section.document, section.id, each} & set(exclusion.ids)
+        ]
+
+    def list_protocol(self) -> list[str]:
+        """Return the ids of the requirements that every implementation must meet."""
+        excluded = {each for exclusion in self.exclusions.values() for each in self.list_excluded(exclusion)}
+        return [each for section in self.sections for each in section.requirements if each not in excluded]
+
+    def list_weakly_checked(self) -> list[str]:
+        """Return the ids of the protocol's requirements that have neither a vector nor a simulator check."""
+        return [each for each in self.list_protocol() if self.get_kind(each) not in ("vector", "simulator")]
 
     def get_kind(self, requirement: str) -> str:
         """Return one of `KINDS`."""
@@ -39,16 +68,21 @@ class Coverage:
 
     def list_unknown(self) -> list[str]:
         """Return the ids that vectors or checks name although the documents do not define them."""
-        known = {each for section in self.sections for each in (section.id, *section.requirements)}
-        return sorted({*self.vectors, *self.checks} - known)
+        known = {each for section in self.sections for each in (section.document, section.id, *section.requirements)}
+        excluded = (each for exclusion in self.exclusions.values() for each in exclusion.ids)
+        return sorted({*self.vectors, *self.checks, *excluded} - known)
 
     def render(self) -> str:
         """Return the contents of `specs/coverage.md`."""
+        protocol, weak = set(self.list_protocol()), len(self.list_weakly_checked())
         lines = [
             "# Coverage",
             "",
             "`python -m sequencer_spec.generators` generates this file. It names what checks each sentence with MUST.",
             "Any implementation can run the vectors and the RPC checks. The simulator and tests check only this node.",
+            "",
+            f"The protocol has {len(protocol):,} requirements, of which {weak} ({weak / len(protocol):.1%}) have "
+            "neither a vector nor a simulator check.",
             "",
             f"| Document | {' | '.join(KINDS)} |",
             "|---|" + "--:|" * len(KINDS),
@@ -58,8 +92,16 @@ class Coverage:
             if section.requirements:
                 documents[section.document] |= section.requirements
         for document, requirements in documents.items():
-            counts = Counter(map(self.get_kind, requirements))
-            lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
+            if counts := Counter(self.get_kind(each) for each in requirements if each in protocol):
+                lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
+        lines += [
+            "",
+            "These further requirements bind only this node. They are not counted above, and are marked with † below.",
+        ]
+        lines += ["", "| Group | Requirements | Subject |", "|---|--:|---|"]
+        lines += [
+            f"| {name} | {len(self.list_excluded(each))} | {each.reason} |" for name, each in self.exclusions.items()
+        ]
         lines += ["", "## Index of rules", "", "| Id | Rule |", "|---|---|"]
         rules = (section for section in self.sections if " · " in section.title)
         for rule in sorted(rules, key=lambda each: (each.id[0], int(re.sub(r"\D", "", each.id)), each.id)):
@@ -69,7 +111,8 @@ class Coverage:
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
             for requirement, text in requirements.items():
                 text = text.replace("|", "\\|").replace("](#", f"]({document}.md#")
-                lines.append(f"| {requirement} | {text} | {self._describe(requirement)} |")
+                mark = "" if requirement in protocol else " †"
+                lines.append(f"| {requirement}{mark} | {text} | {self._describe(requirement)} |")
         return "\n".join(lines) + "\n"
 
     def _describe(self, requirement: str) -> str:
@@ -87,4 +130,6 @@ def read_coverage() -> Coverage:
     checks: dict[str, str] = {}
     for path in sorted(SPECS.glob("coverage/*.toml")):
         checks |= tomllib.loads(path.read_text())
-    return Coverage(list(read_sections()), dict(vectors), checks)
+    groups = tomllib.loads((SPECS / "implementation.toml").read_text())
+    exclusions = {name: Exclusion(**group) for name, group in groups.items()}
+    return Coverage(list(read_sections()), dict(vectors), checks, exclusions)
