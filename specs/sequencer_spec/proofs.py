@@ -96,7 +96,7 @@ class Position:
         require(self.entry_path.compute_root(entry) == commitment.batch_root, "the leaf is not under the batch root")
 
 
-EnvelopeKind: TypeAlias = Annotated[int, Range(0, 9)]
+EnvelopeKind: TypeAlias = Annotated[int, Range(0, 10)]
 Legs: TypeAlias = Annotated[tuple[tuple[Digest, Position], ...], Range(0, MAX_LEGS)]
 
 

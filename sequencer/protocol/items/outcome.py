@@ -138,6 +138,8 @@ class OutcomeLeaf(WireStruct, frozen=True, order=True, gc=False):
     def validate(self) -> None:
         if self.status not in (Status.COMMIT, Status.ABORT):
             raise DecodeError("status", "must be 1 (COMMIT) or 2 (ABORT)")
+        if self.status is Status.COMMIT and self.reason:
+            raise DecodeError("reason", "must be empty for a COMMIT")
 
     def to_bytes(self) -> bytes:
         """Return the Merkle leaf."""

@@ -21,7 +21,9 @@ from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS, assign_cl
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.proofs import list_chain_rows
 from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, EVM, EXTERNAL, MESSAGE, fill, to_wire
+from sequencer_spec.generators.variants import list_tamperings, name_positions, put
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import CertifiedChain, KeyProof, SolvencyProof, verify_file
 from sequencer_spec.signatures import SignatureKind
@@ -262,6 +264,22 @@ def _list_solvency_proofs() -> list[Case]:
         ),
         ("A tree without a quorum", "S8.1", _prove("usd", ALICE, usd, (ALPHA, 0), signers=(0, 1))),
     ]
+    rollups = (ALPHA, BETA, EXTERNAL)
+    spread = [*(balance(rollup, ALICE_USD, 10) for rollup in rollups), *[replace(usd[1], amount=35)] * 2]
+    three = _prove("usd", ALICE, spread, *((rollup, i) for i, rollup in enumerate(rollups)))
+    linked, unlinked = list_chain_rows(ether, GENESIS)
+    valid += [("A proof of balances on three rollups", "S8.1", three), *linked]
+    # A file need not list every rollup, so it stays valid without one of its balances.
+    tampered = list_tamperings("A proof", "S8.1", three, "SolvencyProof.chain")
+    invalid += [*unlinked, *(row for row in tampered if len(row[2].balances) >= len(rollups))]
+    for i, position in name_positions(3).items():
+        for text, claim in (
+            ("another account's", usd[1]),
+            ("a withdrawal", replace(spread[i], kind=ClaimKind.WITHDRAWAL)),
+        ):
+            claims = list(put(tuple(spread), [i], replace(claim, amount=10)))
+            proof = _prove("usd", ALICE, claims, *((rollup, index) for index, rollup in enumerate(rollups)))
+            invalid.append((f"A proof whose {position} claim is {text}", "S8.1", proof))
     return samples.list_validity_cases(
         _verify_solvency, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, valid, invalid
     )
@@ -286,8 +304,9 @@ HANDLERS = [
     ),
     Handler(
         "solvency_proof",
-        """Verify a solvency proof file (solvency.md, S8). Input: {genesis, file}, both encoded.
-        Output: {valid: false}, or {valid: true, asset, account, balances: [{rollup, amount (decimal)}]}.""",
+        f"""Verify a solvency proof file (solvency.md, S8). Input: {{genesis, file}}, both encoded.
+        {samples.KNOWN_EPOCHS}
+        Output: {{valid: false}}, or {{valid: true, asset, account, balances: [{{rollup, amount (decimal)}}]}}.""",
         _verify_solvency,
         _list_solvency_proofs,
     ),

@@ -1,6 +1,7 @@
 """Vectors for the canonical encoding, hashes, batch payloads, the genesis and peer messages."""
 
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
@@ -9,26 +10,46 @@ from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import GENESIS, fill, make_leg, to_wire
+from sequencer_spec.generators.variants import Constraints, Rows
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.proofs import CertifiedChain, ListProof
 from sequencer_spec.types.attestation import Assertion, Attestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash, decode_payload
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
-from sequencer_spec.types.bundle import AccessMode, AtLeast, Equals, Leg, NonceIs, Operation, OutputReference
+from sequencer_spec.types.bundle import (
+    AccessMode,
+    AtLeast,
+    Bundle,
+    Equals,
+    InRange,
+    Leg,
+    NonceIs,
+    Operation,
+    OutputReference,
+)
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.cross_rollup import MessageDelivery
+from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.epoch_change import EpochChange, L1Certificate
 from sequencer_spec.types.genesis import Genesis, Plugin, Predecessor, RollupKind, Security
-from sequencer_spec.types.inbox import SegmentVote
+from sequencer_spec.types.inbox import InboxBody, SegmentVote
 from sequencer_spec.types.l1 import BridgeState, L1Config, L1Vote
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.parameters import Parameters
-from sequencer_spec.types.steps import Applied, Void
+from sequencer_spec.types.staking import ConsensusOffence, L1Offence, Offence, Registration
+from sequencer_spec.types.steps import Applied, Step, Void
+from sequencer_spec.types.uploads import Challenge, ProvenSegments, UploadContent, ValidityProof
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 TYPES: dict[str, Any] = {
-    cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)
-} | {"Attestation": Attestation}
+    cls.__name__: cls
+    for cls in (
+        *(Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof, Bundle, MessageDelivery, Step),
+        *(RollupRequest, ExecutorKey, Registration, InboxBody),
+    )
+} | {"Attestation": Attestation, "Offence": Offence, "UploadContent": UploadContent}
+DIGESTED_TYPES = ("Leg", "Commitment", "Attestation", "BatchHeader", "BlockHeader")
 CLIENT_TYPES = ("Operation", "Leg", "Commitment", "OutcomeLeaf")
 SIGNATURE = b"\x55" * 64
 HEADER = replace(GENESIS.header, view=2, height=1)
@@ -40,9 +61,71 @@ CHAIN = CertifiedChain((COMMITMENT,), CommitmentCertificate(0, 5, COMMITMENT.dig
 @samples.report_validity
 def _decode_object(given: Json) -> Json:
     value = decode(from_hex(given["bytes"]), TYPES[given["type"]])
-    return {"digest": to_hex(value.digest)} if hasattr(value, "digest") else {}
+    return {"digest": to_hex(value.digest)} if given["type"] in DIGESTED_TYPES else {}
 
 
+def _derive_object_rows() -> tuple[Rows, Rows]:
+    """Return the rows for the constraints of each type. The client's types come first, so they get the shared ones."""
+    four = range(4)
+    conditions = {
+        "an expected amount": Equals("a", 1),
+        "expected bytes": Equals("a", b"a"),
+        "a minimum": AtLeast("a", 1),
+        "a range": InRange("a", 1, 2),
+        "a nonce": NonceIs(fill(1), 1),
+    }
+    leg = make_leg(access=tuple((f"kv/{i}", AccessMode.READ) for i in four), entries=(b"a",))
+    verdict = VerdictAttestation(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
+    assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
+    step, signed = Step(None, samples.MESSAGE, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
+    segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
+    hosts, proofs = (fill(2), fill(3), fill(4)), (SIGNATURE, bytes(65), bytes(65), (SIGNATURE,) * 3)
+    examples: list[tuple[str, str, Any]] = [
+        ("An operation", "operation", Operation("put", (1, "a", b"a"))),
+        ("An operation with a reference", "operation", Operation("put", (OutputReference(0, "a"),))),
+        ("A leg", "leg", leg),
+        *((f"A leg with {text}", "condition", make_leg(conditions=(each,))) for text, each in conditions.items()),
+        ("A commitment", "commitment", COMMITMENT),
+        ("An abort", "outcomeleaf", OutcomeLeaf(fill(1), Status.ABORT, "CONTENDED")),
+        ("A bundle", "bundle", samples.make_bundle(make_leg(operations=()), deps=(fill(1),))),
+        ("A batch header", "batchheader", BATCH.header),
+        ("A block header", "blockheader", HEADER),
+        ("A YES", "verdictattestation", verdict),
+        ("A NO", "verdictattestation", replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())),
+        ("A root", "rootattestation", RootAttestation(3, 5, 4, fill(1), fill(2), fill(3))),
+        ("An assertion", "assertion", assertion),
+        ("A delivery", "messagedelivery", MessageDelivery(samples.MESSAGE, 2, MerklePath(0, 2, (fill(1),)))),
+        ("A step", "step", step),
+        ("A challenge", "challenge", Challenge(assertion, (fill(1),), 0, step, (b"a",))),
+        ("A validity proof", "validityproof", ValidityProof(tuple(segments), b"proof")),
+        ("A request for an embedded rollup", "A51", RollupRequest("notes", "transfer", state_quota=1)),
+        (
+            "A request for an EVM",
+            "A51",
+            RollupRequest("notes", "evm", (fill(1),), None, 0, 10**7, bytes(20), bytes(20)),
+        ),
+        ("A request for a plug-in", "A51", RollupRequest("notes", "shop", (fill(1),), Plugin("1.0", True))),
+        ("An executor's key", "A52", ExecutorKey(3, 0, samples.ALICE, SIGNATURE)),
+        ("A registration", "K2", Registration("v4", fill(1), bytes(20), bytes(33), hosts, "a:1", *proofs)),
+        ("An offence", "K3", ConsensusOffence(fill(1), 1, 0, 7, *signed)),
+        ("A nullify and a finalize vote", "K3", ConsensusOffence(fill(1), 3, 0, 7, (fill(0), SIGNATURE), signed[1])),
+        ("An L1 offence", "K3", L1Offence(bytes(20), 0, (bytes(320), bytes(65)), (b"\1" * 320, bytes(65)))),
+        ("A segment", "B4", InboxBody(0, 0, fill(1), (b"\4",), (fill(1),))),
+    ]
+    constraints = Constraints()
+    for subject, section, sample in examples:
+        constraints.add(subject, section if section[0].isupper() else f"objects#{section}", sample)
+
+    def name_types(rows: Rows) -> Rows:
+        return [
+            (subject, rules, (next(name for name, kind in TYPES.items() if isinstance(value, kind)), value))
+            for subject, rules, value in rows
+        ]
+
+    return name_types(constraints.valid), name_types(constraints.invalid)
+
+
+@cache
 def _list_object_cases() -> list[Case]:
     def argument(text: str) -> tuple[str, bytes]:
         return "Operation", bytes.fromhex("92 a3707574 91" + text)
@@ -95,39 +178,22 @@ def _list_object_cases() -> list[Case]:
         ("An object with a surplus field", "objects#encoding", ("Operation", ("put", (), None))),
         ("An object without its last field", "objects#encoding", ("Leg", (1, fill(1), (), (), None))),
         ("A boolean in place of an integer", "objects#encoding", leg(rollup=True)),
-        ("A rollup id of 2^32", "objects#encoding", leg(rollup=2**32)),
-        ("A public key of 31 bytes", "objects#encoding", leg(signer=bytes(31))),
         ("A name with a capital letter", "objects#encoding", operation(name="Put")),
         ("A state key that ends with a newline", "objects#encoding", leg(conditions=(AtLeast("a\n", 1),))),
-        ("A state value of zero", "objects#encoding", leg(conditions=(Equals("a", 0),))),
         ("A text argument of 65 characters in 130 bytes", "objects#operation", operation("é" * 65)),
-        ("A byte argument of 1,025 bytes", "objects#operation", operation(bytes(1_025))),
         ("A nil argument", "objects#operation", operation(None)),
-        ("An operation with nine arguments", "objects#operation", operation(*range(9))),
         ("A condition of kind 7", "objects#condition", leg(conditions=((7, 1, 2),))),
-        ("A nonce of 2^64 - 1", "objects#condition", leg(conditions=(NonceIs(fill(1), U64_MAX),))),
         ("A leg with 33 references", legs, leg(*references, Operation("put", (OutputReference(0, "a"),)))),
-        ("A leg with 65 operations", legs, leg(*[Operation("a", ())] * 65)),
-        ("An access set with a repeated key", legs, leg(access=(("a", read), ("a", AccessMode.WRITE)))),
-        ("An empty entry", legs, leg(entries=(b"",))),
-        ("A batch at position 0", "objects#batchheader", ("BatchHeader", replace(BATCH.header, position=0))),
-        ("A block header with flags 8", "objects#blockheader", ("BlockHeader", replace(HEADER, flags=8))),
-        ("A block header without tips", "objects#blockheader", ("BlockHeader", replace(HEADER, cut=()))),
         ("A pending outcome", "objects#outcomeleaf", ("OutcomeLeaf", OutcomeLeaf(fill(1), Status.PENDING, ""))),
         ("A YES with a reason", attestations, verdict(reason=no["reason"])),
         ("A NO whose reason has no path", attestations, verdict(verdict=Verdict.NO, reason="TOO_LOW")),
         ("A NO with outputs", attestations, verdict(**no, outputs=((0, "a", 1),))),
-        ("A YES with a repeated output", attestations, verdict(outputs=((0, "a", 1), (0, "a", 2)))),
-        ("An assertion without results", "objects#assertion", assertion()),
+        ("A segment with 17 forced items", "B4", ("InboxBody", InboxBody(0, 0, fill(1), (b"\2",) * 17, (fill(1),)))),
         ("An assertion with 257 results", "objects#assertion", assertion(*[Void(fill(3))] * 257)),
-        (
-            "A root that is resolved above its height",
-            "objects#rootattestation",
-            ("Attestation", RootAttestation(3, 5, 6, fill(1), fill(2), fill(3))),
-        ),
     ]
+    within, outside = _derive_object_rows()
     cases = samples.list_validity_cases(
-        _decode_object, lambda pair: {"type": pair[0], "bytes": to_wire(pair[1])}, valid, invalid
+        _decode_object, lambda pair: {"type": pair[0], "bytes": to_wire(pair[1])}, valid + within, invalid + outside
     )
     return samples.expand_rules("objects#encoding", cases)
 
@@ -269,9 +335,34 @@ def _list_genesis_cases() -> list[Case]:
         ("An epoch of 499 ms", "14", parameters(epoch_ms=499)),
         ("A genesis with an L1 and a validator without an L1 address", "16", with_l1(*addresses[:3], b"")),
         ("An L1 address that two validators share", "16", with_l1(*addresses[:3], addresses[0])),
-        ("A validator without power", "objects#genesis", validator(power=0)),
-        ("A genesis without validators", "objects#genesis", replace(GENESIS, validators=())),
     ]
+
+    def name_entries(prefix: str) -> tuple[tuple[str, bytes], ...]:
+        return tuple((f"{prefix}/{number}", b"\1") for number in range(4))
+
+    keys, outer = tuple(map(fill, range(1, 5))), GENESIS.get_rollup(external)
+    owned = replace(executors[0], account=fill(8))
+    plugin = replace(outer, vm="shop", plugin=Plugin("1.0", True), executors=(owned,), state=(("a", 1), ("b", b"a")))
+    founder = replace(continued.validators[0], account=fill(7))
+    small = replace(GENESIS, validators=(founder,), rollups=(plugin,), fee_balances=((fill(1), 5),))
+    inherited = replace(small, rollups=GENESIS.rollups[:1], fee_balances=(), l1=continued.l1, predecessor=predecessor)
+    listed = replace(outer, id=4, executors=samples.list_executors("x", 4), state=name_entries("kv"))
+    large = replace(
+        with_l1(*addresses),
+        validators=tuple(replace(each, account=keys[i]) for i, each in enumerate(continued.validators)),
+        rollups=(
+            *(replace(GENESIS.get_rollup(samples.EVM), id=i, name=f"r{i}", chain_id=i) for i in (1, 2, 3)),
+            listed,
+        ),
+        fee_balances=tuple((key, 5) for key in keys),
+        allowed_validators=keys,
+        ethereum_state=name_entries("c"),
+    )
+    constraints = Constraints()
+    constraints.add("A genesis", "objects#genesis", replace(small, allowed_validators=keys[:1]))
+    constraints.add("A continuation", "objects#genesis", inherited)
+    constraints.add_rules("A genesis of longer lists", "objects#genesis", large)
+    valid, invalid = valid + constraints.valid, invalid + constraints.invalid
     cases = samples.list_validity_cases(_describe_genesis, lambda each: {"genesis": to_wire(each)}, valid, invalid)
     return samples.expand_rules("objects#genesis", cases)
 
@@ -356,9 +447,16 @@ def _list_message_cases() -> list[Case]:
     }
     invalid = [(subject, rule, sent) for subject, sent in violations.items()]
     invalid.append(("A proposal with 65 certificates", "V2.2", send(Proposal(HEADER, (certificate,) * 65, SIGNATURE))))
-    return samples.list_validity_cases(
-        _decode_message, lambda sent: {"channel": sent[0], "bytes": to_wire(sent[1])}, valid, invalid
-    )
+
+    def give(sent: tuple[str, object]) -> Json:
+        return {"channel": sent[0], "bytes": to_wire(sent[1])}
+
+    constraints = Constraints(lambda body: _decode_message(give(send(body)))["valid"])
+    for body in sorted(bodies, key=lambda each: len(encode(each))):
+        constraints.add(f"The message {type(body).__name__}", rule, body)
+    valid += [(subject, rules, send(body)) for subject, rules, body in constraints.valid]
+    invalid += [(subject, rules, send(body)) for subject, rules, body in constraints.invalid]
+    return samples.list_validity_cases(_decode_message, give, valid, invalid)
 
 
 HANDLERS = [
@@ -372,7 +470,9 @@ HANDLERS = [
     Handler(
         "node_object_decoding",
         """Like object_decoding, for objects that a client may never decode. Input: {type, bytes}, where type is
-        Attestation (including its kind), BatchHeader, BlockHeader or ListProof (a List file).
+        Attestation, UploadContent (Challenge, AccountAssertion or ValidityProof) or Offence (K3), each with its kind,
+        or BatchHeader, BlockHeader, Bundle, MessageDelivery, Step, ListProof (a List file), InboxBody (B4),
+        Registration (K2), RollupRequest (the argument of A51) or ExecutorKey (that of A52).
         Output: {valid: false}, or {valid: true} with the digest of an attestation or header.""",
         _decode_object,
         lambda: [case for case in _list_object_cases() if case.input["type"] not in CLIENT_TYPES],

@@ -10,7 +10,9 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.ethereum import get_address
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.certificates import Draft, list_certificate_rows
 from sequencer_spec.generators.samples import fill, get_key, get_seed, to_wire
+from sequencer_spec.generators.variants import Constraints, list_tamperings, name_positions, put
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
 from sequencer_spec.types.block import FLAG_CLOSING, BlockHeader, Tip, make_base_header
@@ -36,9 +38,11 @@ def _make_validator(number: int, power: int = 1) -> Validator:
 class Network:
     """Three epochs, of which the last has other members, another order and unequal powers."""
 
-    def __init__(self, l1: L1Config | None, time_ms: int = samples.GENESIS.time_ms) -> None:
+    def __init__(
+        self, l1: L1Config | None, time_ms: int = samples.GENESIS.time_ms, powers: Sequence[int] = (1, 1, 1, 1)
+    ) -> None:
         validators = [
-            replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.GENESIS.validators
+            replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.list_validators(*powers)
         ]
         self.genesis: Genesis = replace(
             samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
@@ -48,7 +52,13 @@ class Network:
             rollups = tuple(replace(each, state=()) for each in self.genesis.rollups)
             self.genesis = replace(self.genesis, rollups=rollups, fee_balances=(), predecessor=predecessor)
         first = self.genesis.committee.validators
-        later = (_make_validator(4, 3), _make_validator(5), first[2], _make_validator(6), _make_validator(7))
+        later = (
+            _make_validator(4, 3),
+            _make_validator(5),
+            first[len(first) // 2],
+            _make_validator(6),
+            _make_validator(7),
+        )
         self.committees = [
             make_committee(self.genesis.chain_id, epoch, each)
             for epoch, each in enumerate((first, first, later, later))
@@ -106,22 +116,18 @@ def _list_changes() -> list[Case]:
     def certificate(**changes: Any) -> Json:
         return n.give(replace(first, certificate=replace(first.certificate, **changes)))
 
-    def validator(**changes: Any) -> Json:
-        changed = (replace(first.next_validators[0], **changes), *first.next_validators[1:])
-        return n.give(replace(first, next_validators=changed))
-
     valid = [
         ("An empty list of changes", "13", n.give()),
-        ("The end of the first epoch", "4 5 6 7 8 13", n.give(first)),
-        ("A change that a new committee signs by its own powers", "6 13", n.give(first, second, n.end(2, (0, 1, 2)))),
+        (
+            "A change that a new committee signs by its own powers",
+            "4 5 6 7 8 13",
+            n.give(first, second, n.end(2, (0, 1, 2))),
+        ),
     ]
     invalid = [
         ("A skipped epoch", "4", n.give(second)),
         ("A repeated epoch", "4", n.give(first, first)),
-        ("A commitment of another network", "4", n.give(n.end(chain_id=fill(9)))),
         ("A commitment with another validators hash", "4", n.give(n.end(validators_hash=n.committees[1].digest))),
-        ("A commitment that does not close its epoch", "5", n.give(n.end(claims_root=ZERO_DIGEST))),
-        ("A change with two of four signatures", "6", n.give(n.end(0, (0, 1)))),
         ("A change with four of five signers but too little power", "6", n.give(first, second, n.end(2, (1, 2, 3, 4)))),
         ("A change that the retired committee signs", "6", n.give(first, second, n.end(2, keys=n.committees[1]))),
         ("A change that the next committee signs", "6", n.give(first, n.end(1, keys=n.committees[2]))),
@@ -132,8 +138,6 @@ def _list_changes() -> list[Case]:
         ),
         ("A certificate with another epoch", "6", certificate(epoch=1)),
         ("A certificate with another height", "6", certificate(height=11)),
-        ("A next validator with another power", "7", validator(power=2)),
-        ("A next validator with another host", "7", validator(votes="12D3KooW")),
         ("A next committee in another order", "7", n.give(replace(first, next_validators=first.next_validators[::-1]))),
         ("A next validators hash for the wrong epoch", "7", n.give(n.end(next_validators_hash=n.committees[0].digest))),
         ("An L1 certificate in a network without an L1", "8", n.give(n.sign_for_l1(first))),
@@ -172,18 +176,6 @@ def _list_l1_changes() -> list[Case]:
             continuation.give(continuation.sign_for_l1(inherited, l1=L1)),
         ),
         ("A change without its L1 certificate", "8", n.give(replace(first, l1_certificate=None))),
-        ("An L1 certificate with two of four signatures", "9", n.give(n.sign_for_l1(first, (0, 1)))),
-        ("An L1 certificate with fewer signatures than signers", "9", l1(signatures=original.signatures[:2])),
-        ("An L1 certificate with an unknown signer", "9", l1(signer_bitmap=encode_signers((0, 1, 4)))),
-        ("An L1 certificate with a repeated signature", "9", l1(signatures=(signature,) * 3)),
-        ("An L1 certificate with an inflated total", "9", l1(bridge=replace(BRIDGE, ether_total=5_001))),
-        ("An L1 certificate with another inbox count", "9", l1(bridge=replace(BRIDGE, inbox_count=2))),
-        ("An L1 certificate for another chain", "9", n.give(n.sign_for_l1(first, l1=replace(L1, chain_id=1)))),
-        (
-            "An L1 certificate for another contract",
-            "9",
-            n.give(n.sign_for_l1(first, l1=replace(L1, contract=bytes(20)))),
-        ),
         ("An L1 signature with a high s", "9", l1(signatures=(malleated, *others))),
         (
             "An L1 signature with v below 27",
@@ -192,6 +184,71 @@ def _list_l1_changes() -> list[Case]:
         ),
         ("An L1 signature with r and s of zero", "9", l1(signatures=(bytes(64) + b"\x1b", *others))),
     ]
+    return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
+
+
+def _sign_commitment(draft: Draft) -> Json:
+    n = Network(None, powers=draft.powers)
+    change = n.end(0, ())
+    subject = (change.commitment.height, change.commitment.digest)
+    signatures = draft.sign(n.genesis.chain_id, 0, SignatureKind.COMMITMENT, *subject)
+    return n.give(replace(change, certificate=CommitmentCertificate(0, *subject, draft.bitmap, signatures)))
+
+
+def _sign_checkpoint(draft: Draft) -> Json:
+    """The contract takes the place of the kind in what the signatures cover."""
+    n = Network(L1, powers=draft.powers)
+    change = n.end(0, range(len(draft.powers)))
+    l1 = {
+        "network": replace(L1, chain_id=1),
+        "epoch": replace(L1, first_epoch=1),
+        "kind": replace(L1, contract=bytes(20)),
+    }.get(draft.other, L1)
+    commitment = {
+        "number": replace(change.commitment, height=11),
+        "digest": replace(change.commitment, parent=fill(9)),
+    }.get(draft.other, change.commitment)
+    digest = compute_l1_checkpoint_digest(l1, commitment, BRIDGE, change.next_validators)
+    signatures = tuple(sign_l1_digest(_get_l1_key(f"v{key}"), digest) for key in draft.signing_keys)
+    return n.give(replace(change, l1_certificate=L1Certificate(BRIDGE, draft.bitmap, signatures)))
+
+
+def _list_derived_changes() -> list[Case]:
+    n, single = Network(L1), Network(None, powers=(1,))
+    valid, invalid = list_certificate_rows("A change with a certificate", "6", "6", _sign_commitment)
+    signed, unsigned = list_certificate_rows("A change with an L1 certificate", "9", "9", _sign_checkpoint)
+    valid, invalid, changes = valid + signed, invalid + unsigned, tuple(map(n.end, range(3)))
+
+    for epoch, position in name_positions(3).items():
+        good = changes[epoch]
+        for text, rule, change in (
+            ("belongs to another network", "4", n.end(epoch, chain_id=fill(9))),
+            ("does not close its epoch", "5", n.end(epoch, claims_root=ZERO_DIGEST)),
+            ("lacks a quorum", "6", n.sign_for_l1(n.end(epoch, (0, 1)))),
+            ("names other next validators", "7", n.end(epoch, next_validators_hash=fill(9))),
+            ("lacks a quorum for the L1", "9", n.sign_for_l1(good, (0, 1))),
+        ):
+            invalid.append((f"A history whose {position} change {text}", rule, n.give(*put(changes, [epoch], change))))
+    tampered = list_tamperings("A change", "E5", changes[0], "EpochChange.commitment", "EpochChange.certificate")
+    invalid += [(subject, rules, n.give(change)) for subject, rules, change in tampered]
+
+    def elect(*validators: Validator) -> Json:
+        """Return a change that is properly signed for these next validators."""
+        following = make_committee(single.genesis.chain_id, 1, validators)
+        return single.give(
+            replace(single.end(0, (0,), next_validators_hash=following.digest), next_validators=validators)
+        )
+
+    members, constraints = tuple(map(_make_validator, range(3))), Constraints()
+    constraints.add("A next validator", "objects#validator", members[0])
+    valid += [(subject, rules, elect(each)) for subject, rules, each in constraints.valid]
+    invalid += [(subject, rules, elect(each)) for subject, rules, each in constraints.invalid]
+    invalid.append(("An empty next committee", "objects#validator", elect()))
+    for i, position in name_positions(3).items():
+        powerless = put(members, [i], replace(members[i], power=0))
+        invalid.append(
+            (f"A next committee whose {position} member has no power", "objects#validator", elect(*powerless))
+        )
     return samples.list_validity_cases(_follow, lambda given: given, valid, invalid)
 
 
@@ -212,11 +269,11 @@ def _list_bases() -> list[Case]:
 HANDLERS = [
     Handler(
         "epoch_change",
-        """Verify epoch changes in order, starting from the genesis committee (E5).
+        """Verify epoch changes in order (E5). The first must be the end of epoch 0, and the second that of epoch 1.
         Input: {genesis, changes}, each encoded. Output: {valid: false} if any change is invalid, or else
-        {valid: true, epoch, validators_hash, seed} of the committee that follows the last one.""",
+        {valid: true, epoch (a JSON number), validators_hash, seed} of the committee that follows the last one.""",
         _follow,
-        lambda: samples.expand_rules("E5", [*_list_changes(), *_list_l1_changes()]),
+        lambda: samples.expand_rules("E5", [*_list_changes(), *_list_l1_changes(), *_list_derived_changes()]),
     ),
     Handler(
         "base_header",

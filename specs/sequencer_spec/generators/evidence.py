@@ -14,6 +14,7 @@ from sequencer_spec.evidence import (
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.generators.variants import list_tamperings, name_positions, put
 from sequencer_spec.proofs import verify_file
 from sequencer_spec.signatures import EQUIVOCATIONS, SignatureKind
 from sequencer_spec.types.batch import BatchHeader, compute_payload_hash
@@ -43,8 +44,8 @@ def _equivocate(rule: int, first: int = 1, second: int = 2, signer: int = 2, epo
     return Equivocation(rule, epoch, signer, 7, one, other)
 
 
-def _propose(tip: Tip, lanes: int = 4, **changes: Any) -> InvalidProposal:
-    header = BlockHeader(0, 7, 4, 6, PARENT.digest, 2_000, 0, (tip, *PARENT.cut[1:lanes]))
+def _propose(tip: Tip, lanes: int = 4, lane: int = 0, **changes: Any) -> InvalidProposal:
+    header = BlockHeader(0, 7, 4, 6, PARENT.digest, 2_000, 0, put(PARENT.cut, [lane], tip)[:lanes])
     signature = samples.sign_digest(1, SignatureKind.PROPOSAL, 7, header.digest, genesis=GENESIS)
     return replace(InvalidProposal(7, 1, 1, header, signature, PARENT), **changes)
 
@@ -64,6 +65,11 @@ def _list_cases() -> list[Case]:
         ("A pair of proposals in one view", "X4 4 6", _equivocate(4)),
         ("A pair of batches at one position", "X5 4 6", _equivocate(5)),
         ("A pair of commitments at one height", "X6 4 6", _equivocate(6)),
+        ("An equivocation in epoch 1", "X1 2", _equivocate(1, epoch=1)),
+        *(
+            (f"A proposal whose {position} tip moves backwards", "X7 9", _propose(backwards, lane=lane))
+            for lane, position in list(name_positions(4).items())[1:]
+        ),
         ("A proposal that moves a tip backwards", "X7 7 9", _propose(backwards)),
         ("A proposal that replaces a tip", "X7 9", _propose(Tip(5, fill(3)))),
         ("A proposal that advances a tip by five batches", "X7 9", _propose(Tip(10, fill(3)))),
@@ -93,6 +99,7 @@ def _list_cases() -> list[Case]:
         ("A payload above the limit", "11", _sign_batch(3, bytes(MAX_BATCH_BYTES + 1))),
         ("A payload that the owner has not signed", "12", replace(_sign_batch(3, b"abc"), payload=b"abcd")),
         ("A batch with the correct size", "13", _sign_batch(3, b"abc")),
+        *list_tamperings("An equivocation", "objects#evidence", double),
     ]
     cases = samples.list_validity_cases(
         _verify, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, valid, invalid
@@ -103,8 +110,9 @@ def _list_cases() -> list[Case]:
 HANDLERS = [
     Handler(
         "evidence",
-        """Verify an evidence file (objects.md, "Evidence"). Input: {genesis, file}, both encoded.
-        Output: {valid: false}, or {valid: true, evidence_id, rule (X1 to X7), signer (the offender's index)}.""",
+        f"""Verify an evidence file (objects.md, "Evidence"). Input: {{genesis, file}}, both encoded.
+        {samples.KNOWN_EPOCHS}
+        Output: {{valid: false}}, or {{valid: true, evidence_id, rule (X1 to X7), signer (the offender's index)}}.""",
         _verify,
         _list_cases,
     )

@@ -1,6 +1,7 @@
 """Vectors for the stateless checks of items, including Ethereum transactions and their binding."""
 
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -16,6 +17,7 @@ from sequencer_spec.ethereum import (
 )
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
 from sequencer_spec.generators.samples import (
     ALPHA,
     BETA,
@@ -36,6 +38,7 @@ from sequencer_spec.generators.samples import (
     sign_bundle,
     to_wire,
 )
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.signatures import sign
@@ -61,7 +64,7 @@ def _check(given: Json) -> Json:
     }
 
 
-def _make_cases(rows: dict[str | None, Iterable[tuple[str, str, object]]]) -> list[Case]:
+def _make_cases(rows: Mapping[str | None, Iterable[tuple[str, str, object]]]) -> list[Case]:
     """Turn rows of (subject, rules, item) into cases, and check that each has the reason under which it is listed."""
     cases = []
     for reason, group in rows.items():
@@ -159,11 +162,6 @@ def _list_item_cases() -> list[Case]:
                 ("A system item with two operations", "A27", _sign(replace(system, operations=system.operations * 2))),
                 ("A system item with an access set", "A27", _sign(replace(system, access=()))),
                 ("A system item with a state condition", "A27", _sign(replace(system, conditions=(AtLeast("a", 1),)))),
-                (
-                    "A bitmap with a zero byte",
-                    f"{bitmap}.1",
-                    (2, (verdict.to_fields(), b"\5\0"), certificate.signatures),
-                ),
                 ("A verdict under the kind of a root", "objects#item", b"\x93\4" + certificate.item_bytes[2:]),
                 ("A delivery with a signature", "objects#item", (5, delivery, good.signatures)),
                 (
@@ -235,7 +233,6 @@ def _list_item_cases() -> list[Case]:
                 ("A bundle without its second signature", "A1", replace(joint, signatures=joint.signatures[:1])),
                 ("A bundle with a surplus signature", "A1", replace(good, signatures=good.signatures * 2)),
                 ("A bundle with swapped signatures", "A1", replace(joint, signatures=joint.signatures[::-1])),
-                ("A false second signature", "A1", replace(joint, signatures=joint.signatures[:1] * 2)),
                 ("A signature of the id without its prefix", "A1", replace(good, signatures=(bare_signature,))),
                 ("A bundle from which a leg was removed", "A1", SignedBundle(good.bundle, joint.signatures[:1])),
                 (
@@ -244,14 +241,6 @@ def _list_item_cases() -> list[Case]:
                     replace(joint, bundle=make_bundle(*joint.bundle.legs[::-1])),
                 ),
                 ("A bundle whose no_wait was changed", "A1", replace(good, bundle=make_bundle(no_wait=True))),
-                ("A verdict by one of three executors", executors, certify(verdict, (0,)).item_bytes),
-                ("A verdict with an unknown signer", executors, certify(verdict, (0, 3)).item_bytes),
-                (
-                    "One executor's signature twice",
-                    executors,
-                    replace(certify(verdict, (0, 0)), signers=(0, 1)).item_bytes,
-                ),
-                ("A verdict with descending signatures", f"{bitmap}.2", certify(verdict, (2, 0)).item_bytes),
                 (
                     "A certificate of signatures on another verdict",
                     executors,
@@ -260,6 +249,61 @@ def _list_item_cases() -> list[Case]:
             ],
         }
     )
+
+
+def _list_certificate_cases() -> list[Case]:
+    def build(draft: Draft) -> Json:
+        genesis, certificate = certify_as_executors(draft)
+        body = (certificate.attestation.to_fields(), draft.bitmap)
+        return {"genesis": to_wire(genesis), "item": to_wire((HeartbeatAttestation.KIND, body, certificate.signatures))}
+
+    def run(given: Json) -> Json:
+        return {"valid": _check(given)["reason"] is None}
+
+    rule = "objects#attestations.1"
+    rows = list_certificate_rows("A heartbeat", rule, rule, build, of_executors=True)
+    return samples.list_validity_cases(run, lambda given: given, *rows)
+
+
+def _list_position_cases() -> list[Case]:
+    """Put each fault of a leg or a signature first, in the middle and last."""
+    rows: dict[str | None, list[tuple[str, str, object]]] = defaultdict(list)
+    legs = tuple(make_leg(signer=signer, access=()) for signer in (samples.ALICE, BOB, samples.CAROL))
+    for i, position in name_positions(3).items():
+        own = Operation("transfer", ("usd", BOB, OutputReference(i, "amount")))
+        faults: list[tuple[str, str, str, dict[str, Any]]] = [
+            ("UNKNOWN_ROLLUP", "is on an unknown rollup", "A3", {"rollup": 9}),
+            ("UNKNOWN_ROLLUP", "has entries", "A22", {"entries": (b"a",)}),
+            ("BAD_REFERENCE", "refers to itself", "A15", {"operations": (own,)}),
+            ("UNBALANCED", "mints", "A20", {"operations": (Operation("mint", ("usd", BOB, 1)),)}),
+            ("MALFORMED", "is a system operation", "A27", {"rollup": 0, "access": None}),
+        ]
+        for reason, text, rules, changes in faults:
+            item = _sign(*put(legs, [i], replace(legs[i], **changes)))
+            rows[reason].append((f"A bundle whose {position} leg {text}", rules, item))
+        joint = _sign(make_leg(EXTERNAL), *put(legs, [i], replace(legs[i], access=None)), decide_within=6)
+        rows["ACCESS_REQUIRED"].append((f"A joint bundle whose {position} embedded leg has no access set", "A7", joint))
+        false = put(_sign(*legs), [1, i], _sign().signatures[0])
+        rows["BAD_SIGNATURE"].append((f"A bundle whose {position} signature is false", "A1", false))
+    return _make_cases(rows)
+
+
+def _list_evm_position_cases() -> list[Case]:
+    """Put each fault of a transaction first, in the middle and last."""
+    rows: dict[str | None, list[tuple[str, str, object]]] = defaultdict(list)
+    legs = tuple(map(make_transaction, ("alice", "bob", "carol")))
+    bound = tuple(bind(TERMS, *legs))
+    for i, position in name_positions(3).items():
+        leg, subject = bound[i], f"A bundle whose {position} transaction"
+        for reason, text, rules, transactions in (
+            ("MALFORMED", "has a high s", "A29.1", put(bound, [i], replace(leg, s=CURVE_ORDER - leg.s, v=1 - leg.v))),
+            ("WRONG_CHAIN", "is for chain 1", "A29.1", bind(TERMS, *put(legs, [i], replace(legs[i], chain_id=1)))),
+            ("UNDERPRICED", "offers 1 wei", "A29.1", bind(TERMS, *put(legs, [i], replace(legs[i], max_fee=1)))),
+            ("BAD_BINDING", "has no marker", "A30.1", put(bound, [i], sign_as_sender(legs[i]))),
+            ("BAD_BINDING", "has another binding", "A30.1", put(bound, [i], bind(EvmTerms(1), *legs)[i])),
+        ):
+            rows[reason].append((f"{subject} {text}", rules, _wrap(*transactions)))
+    return _make_cases(rows)
 
 
 def _wrap(*legs: Transaction | bytes, terms: EvmTerms = TERMS) -> object:
@@ -443,12 +487,12 @@ HANDLERS = [
         "item_check",
         f"""Apply the stateless checks to an item (objects.md, "Stateless checks").\n{_FORMAT}""",
         _check,
-        _list_item_cases,
+        lambda: [*_list_item_cases(), *_list_position_cases(), *_list_certificate_cases()],
     ),
     Handler(
         "evm_item_check",
         f"""Apply the stateless checks to an item with Ethereum transactions (A29, A30, A36).\n{_FORMAT}""",
         _check,
-        _list_evm_cases,
+        lambda: [*_list_evm_cases(), *_list_evm_position_cases()],
     ),
 ]

@@ -10,6 +10,7 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.epoch_changes import Network
 from sequencer_spec.generators.proofs import FIRST, SYSTEM, prove_outcome
 from sequencer_spec.generators.samples import fill, to_wire
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.light_client import DEVELOPMENT_TIME_MS, LightClient
 from sequencer_spec.proofs import CertifiedChain, Receipt, verify_file
 from sequencer_spec.types.commitment import Commitment
@@ -67,6 +68,8 @@ def _list_cases() -> list[Case]:
     genesis_expiry, expiry = START_MS + EPOCH_MS + PERIOD_MS, third.commitment.time_ms + EPOCH_MS + PERIOD_MS
     late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
     other_members = replace(third, next_validators=first.next_validators)
+    foreign, unclosed = h.commit(2, 30, chain_id=fill(9)), h.end(2, claims_root=fill(0))
+    naturalized = h.commit(3, 31, parent=foreign.digest)
     valid = [
         ("A receipt of epoch 1 without any change", "E8.2", h.ask([], old)),
         ("A receipt of a new committee", "E8.1 E8.2", h.ask(changes, new)),
@@ -100,7 +103,13 @@ def _list_cases() -> list[Case]:
         ("Another end of the trusted epoch", "E10.1", h.ask([late_start], new, trust=third)),
         ("A trusted epoch with other next validators", "E10.2", h.ask([other_members], old, trust=third)),
         ("A trusted epoch with a forged genesis", "E10.3", seeded.ask([first], seeded.commit(1, 15), trust=first)),
+        ("A chain that starts in an earlier epoch of another network", "E8.2", h.ask(changes, foreign, naturalized)),
+        ("A trusted commitment that does not close its epoch", "E10.1", h.ask([unclosed], new, trust=unclosed)),
     ]
+    for epoch, position in name_positions(3).items():
+        weak = h.end(epoch, (0, 1), time_ms=changes[epoch].commitment.time_ms)
+        history = put(tuple(changes), [epoch], weak)
+        invalid.append((f"A history whose {position} change lacks a quorum", "E8.1", h.ask(history, new)))
     return samples.list_validity_cases(_verify, lambda given: given, valid, invalid)
 
 
@@ -108,10 +117,10 @@ HANDLERS = [
     Handler(
         "light_client",
         """Follow epoch changes at the time `now_ms`, and then verify a receipt file (E8-E10). If `trust` is not null,
-        the first change must be the end of that epoch.
-        Input: {genesis, trust: {epoch, digest}, changes, now_ms, receipt}.
-        Output: {valid: false} if any step fails, or else {valid: true, height, epoch}, which are the height that
-        ordered the item and the epoch of the certificate.""",
+        the first change must be the end of that epoch. The committee of epoch 1 is known without any change (E1).
+        Input: {genesis, trust: {epoch (a JSON number), digest}, changes, now_ms (decimal), receipt}.
+        Output: {valid: false} if any step fails, or else {valid: true, height (decimal), epoch (a JSON number)},
+        which are the height that ordered the item and the epoch of the certificate.""",
         _verify,
         _list_cases,
     )

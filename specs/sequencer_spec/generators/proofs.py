@@ -1,7 +1,8 @@
 """Vectors for proof files and data proofs. A forgery differs from a valid file only in what its name states."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import fields, replace
+from itertools import count, islice
 from typing import Any, TypeAlias
 
 import rlp
@@ -13,7 +14,9 @@ from sequencer_spec.evm_calls import encode_system_transaction
 from sequencer_spec.evm_execution import Header, compute_trie_root
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, MESSAGE, fill, make_leg, to_wire
+from sequencer_spec.generators.variants import Rows, list_tamperings, name_positions, put
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import (
@@ -36,7 +39,7 @@ from sequencer_spec.proofs import (
     verify_file,
 )
 from sequencer_spec.signatures import SignatureKind, decode_signers, encode_signers
-from sequencer_spec.state_tree import TreeProof, compute_state_root
+from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
 from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.commitment import (
@@ -48,12 +51,12 @@ from sequencer_spec.types.commitment import (
     compute_batch_root,
     list_namespace_entries,
 )
+from sequencer_spec.types.committee import make_committee
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.item import compute_item_id, get_item_kind, list_leaves, list_legs
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 
-Rows: TypeAlias = list[tuple[str, str, Any]]
 Leaves: TypeAlias = Mapping[int, Sequence[bytes]]
 
 EMPTY_ROOT = compute_root([])
@@ -83,10 +86,10 @@ def _make_commitment(**changes: Any) -> Commitment:
     return replace(Commitment(*names, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, fill(0x88)), **changes)
 
 
-def _extend(commitments: list[Commitment], count: int = 1, **changes: Any) -> list[Commitment]:
+def _extend(commitments: list[Commitment], added: int = 1, **changes: Any) -> list[Commitment]:
     """Append commitments of empty blocks, and apply the changes to the last."""
     result = list(commitments)
-    for _ in range(count):
+    for _ in range(added):
         last = result[-1]
         result.append(_make_commitment(height=last.height + 1, parent=last.digest, time_ms=last.time_ms + 1))
     return [*result[:-1], replace(result[-1], **changes)]
@@ -97,6 +100,40 @@ def _certify(commitments: list[Commitment], kind: int = SignatureKind.COMMITMENT
     signatures = samples.sign_quorum(kind, height, digest, **options)
     certificate = CommitmentCertificate(options.get("epoch", 0), height, digest, *signatures)
     return CertifiedChain(tuple(commitments), certificate)
+
+
+def _link(first: Commitment, faulty: int | None = None, **changes: Any) -> list[Commitment]:
+    """Return a chain of four. The commitment at index `faulty` has the changes, and its successor still follows it."""
+    commitments = [replace(first, **changes) if faulty == 0 else first]
+    for index in range(1, 4):
+        child = replace(first, height=commitments[-1].height + 1, parent=commitments[-1].digest)
+        commitments.append(replace(child, **changes) if faulty == index else child)
+    return commitments
+
+
+def list_chain_rows(good: Any, genesis: Genesis = GENESIS, *, is_complete: bool = False) -> tuple[Rows, Rows]:
+    """Return a file with longer chains, which are signed although they have a fault at one position.
+
+    Every format gets the false parents. With `is_complete`, it gets the faults of every other rule too.
+    """
+    first, rule = good.chain.commitments[0], "objects#proof-files"
+
+    def build(faulty: int | None = None, **changes: Any) -> Any:
+        return replace(good, chain=_certify(_link(first, faulty, **changes), genesis=genesis))
+
+    invalid: Rows = []
+    for i, position in name_positions(3).items():
+        invalid.append(
+            (f"A chain whose {position} link names another parent", f"{rule}.4", build(i + 1, parent=fill(1)))
+        )
+        for text, height in (("skips", first.height + i + 2), ("repeats", first.height + i)) if is_complete else ():
+            invalid.append((f"A chain whose {position} link {text} a height", f"{rule}.3", build(i + 1, height=height)))
+    others = {"chain_id": fill(1), "validators_hash": fill(1), "epoch": 1} if is_complete else {}
+    for i, position in name_positions(4).items():
+        for field, value in others.items():
+            subject = f"A chain whose {position} commitment has another {field}"
+            invalid.append((subject, f"{rule}.2", build(i, **{field: value})))
+    return [("A file with a chain of four commitments", f"{rule}.3 {rule}.4", build())], invalid
 
 
 def _compute_root(elements: Iterable[object]) -> bytes:
@@ -128,14 +165,23 @@ def _prove_inclusion(index: int) -> InclusionProof:
     return InclusionProof(CHAIN, kind, item_id, _locate(0, EnvelopeLeaf(kind, item_id)), tuple(located))
 
 
-def _prove_misplaced(kind: int, envelope_namespace: int, leg_namespace: int) -> InclusionProof:
-    """Return a proof from a certified block that no correct node builds, so that only the layout rules reject it."""
-    envelope, leg = EnvelopeLeaf(kind, fill(1)), LegLeaf(fill(1), 0, 1, fill(2))
-    leaves = {envelope_namespace: [encode(envelope)]}
-    leaves.setdefault(leg_namespace, []).append(encode(leg))
+def _prove_kind(kind: int) -> InclusionProof:
+    """Return the proof of an envelope that is alone in its block."""
+    leaves = {0: [encode(envelope := EnvelopeLeaf(kind, fill(1)))]}
     chain = _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
-    legs = ((fill(2), _locate(leg_namespace, leg, leaves)),)
-    return InclusionProof(chain, kind, fill(1), _locate(envelope_namespace, envelope, leaves), legs)
+    return InclusionProof(chain, kind, fill(1), _locate(0, envelope, leaves), ())
+
+
+def _prove_misplaced(kind: int, envelope_namespace: int, *leg_namespaces: int) -> InclusionProof:
+    """Return a proof from a certified block that no correct node builds, so that only the layout rules reject it."""
+    envelope = EnvelopeLeaf(kind, fill(1))
+    legs = [(key, LegLeaf(fill(1), i, len(leg_namespaces), fill(2))) for i, key in enumerate(leg_namespaces)]
+    leaves = {envelope_namespace: [encode(envelope)]}
+    for namespace, leg in legs:
+        leaves.setdefault(namespace, []).append(encode(leg))
+    chain = _certify([_make_commitment(batch_root=compute_batch_root(leaves))])
+    located = tuple((fill(2), _locate(namespace, leg, leaves)) for namespace, leg in legs)
+    return InclusionProof(chain, kind, fill(1), _locate(envelope_namespace, envelope, leaves), located)
 
 
 def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
@@ -148,18 +194,47 @@ def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
     )
 
 
+def _give(file: object, genesis: Genesis = GENESIS) -> Json:
+    return {"genesis": to_wire(genesis), "file": to_wire(file)}
+
+
+_UNLESS_CHAIN = tuple(f"Receipt.{field.name}" for field in fields(Receipt)[1:])
+
+
 def _list_receipts() -> tuple[Rows, Rows]:
     good, late = prove_outcome(SWAP), prove_outcome(TIMED_OUT, 6)
-    other_network = replace(GENESIS, name="other")
+    system, commit = prove_outcome(SYSTEM), OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "")
 
     def chain(commitments: list[Commitment], **options: Any) -> Receipt:
         return replace(good, chain=_certify(commitments, **options))
 
+    def sign(draft: Draft, epoch: int = 0) -> Json:
+        genesis = draft.set_committee(samples.SMALL_GENESIS)
+        committee = make_committee(genesis.chain_id, epoch, genesis.committee.validators)
+        commitment = replace(FIRST, chain_id=genesis.chain_id, epoch=epoch, validators_hash=committee.digest)
+        subject = (commitment.height, commitment.digest)
+        signatures = draft.sign(genesis.chain_id, epoch, SignatureKind.COMMITMENT, *subject)
+        certificate = CommitmentCertificate(epoch, *subject, draft.bitmap, signatures)
+        return _give(replace(system, chain=CertifiedChain((commitment,), certificate)), genesis)
+
+    def decide(outcome: OutcomeLeaf) -> Receipt:
+        proof = chain([replace(FIRST, outcome_root=_compute_root([outcome]))])
+        return replace(proof, outcome=outcome, outcome_path=MerklePath(0, 1, ()))
+
+    def forge(index: int) -> Receipt:
+        """Replace the decision under a genuine certificate, which breaks only the link after it."""
+        genuine = _certify(_link(replace(FIRST, outcome_root=_compute_root([TIMEOUT]))))
+        false = [*_link(replace(FIRST, outcome_root=_compute_root([commit])))[: index + 1]]
+        commitments = (*false, *genuine.commitments[index + 1 :])
+        return replace(late, chain=replace(genuine, commitments=commitments), decided_after=index, outcome=commit)
+
+    signed, unsigned = list_certificate_rows("A receipt with a certificate", "6", "7", sign)
     return [
+        *signed,
+        ("A receipt of epoch 1", "2", sign(Draft(), 1)),
         ("A receipt of a committed bundle with three legs", "1 8 11 12 14", good),
         ("A receipt of a bundle that timed out six heights later", "3 4 14", late),
         ("A receipt that a later height's certificate covers", "3 4 5", chain(_extend([FIRST], 2))),
-        ("A receipt that all validators signed", "6 7", chain([FIRST], signers=range(4))),
         ("A receipt of a system item without legs", "10", prove_outcome(SYSTEM)),
         ("A receipt of a delivery with two legs", "9 11", prove_outcome(DELIVERY)),
         ("A receipt of an Ethereum bundle", "9 11", prove_outcome(EVM_BUNDLE)),
@@ -168,11 +243,6 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("A receipt with a longer array header than necessary", "1", b"\xdc\0\x08" + encode(good)[1:]),
         ("A receipt with another format string", "1", ("ssq-receipt-1", *to_array(good)[1:])),
         ("A receipt without commitments", "1", replace(good, chain=replace(CHAIN, commitments=()))),
-        ("A commitment with another chain id", "2", chain([replace(FIRST, chain_id=fill(1))])),
-        ("A commitment with another validators hash", "2", chain([replace(FIRST, validators_hash=fill(1))])),
-        ("A later commitment of epoch 1", "2", chain(_extend([FIRST], epoch=1))),
-        ("A chain that skips a height", "3", chain(_extend([FIRST], height=7))),
-        ("A chain whose second commitment names another parent", "4", chain(_extend([FIRST], parent=fill(1)))),
         ("A certificate that names another height", "5", chain([FIRST], height=6)),
         ("A certificate of epoch 1", "5", chain([FIRST], epoch=1)),
         (
@@ -180,9 +250,7 @@ def _list_receipts() -> tuple[Rows, Rows]:
             "5",
             replace(good, chain=replace(CHAIN, commitments=(replace(FIRST, time_ms=1),))),
         ),
-        ("A certificate by two of four validators", "6", chain([FIRST], signers=(0, 1))),
         ("A certificate of FINALIZE signatures", "7", chain([FIRST], kind=SignatureKind.FINALIZE)),
-        ("A certificate that was signed for another network", "7", chain([FIRST], genesis=other_network)),
         ("A receipt that omits the last leg", "11 12", replace(good, legs=good.legs[:2])),
         ("A receipt that omits all legs", "9 12", replace(good, legs=())),
         ("A receipt that passes a bundle off as a system item", "8 12", replace(good, kind=6, legs=())),
@@ -192,6 +260,14 @@ def _list_receipts() -> tuple[Rows, Rows]:
         ("An abort with another reason", "14", replace(late, outcome=replace(TIMEOUT, reason="CONTENDED"))),
         ("A receipt that claims an earlier decision", "14", replace(late, decided_after=5)),
         ("A receipt whose chain ends before the decision", "14", replace(good, decided_after=1)),
+        ("A receipt of epoch 2, whose committee is unknown", "2", sign(Draft(), 2)),
+        ("A certified COMMIT with a reason", "1", decide(OutcomeLeaf(IDS[SWAP], Status.COMMIT, "TIMEOUT:gamma"))),
+        *(
+            (f"An abort that is forged into a commit before the {position} link", "4", forge(i))
+            for i, position in name_positions(3).items()
+        ),
+        *unsigned,
+        *list_tamperings("A receipt", "objects#proof-files", system, *_UNLESS_CHAIN),
     ]
 
 
@@ -202,15 +278,19 @@ def _list_inclusions() -> tuple[Rows, Rows]:
         ("The inclusion of a bundle with two legs on one rollup", "8 9 11", good),
         ("The inclusion of an Ethereum bundle", "9 11", _prove_inclusion(EVM_BUNDLE)),
         ("The inclusion of a malformed item with kind 0", "8 10", _prove_inclusion(GARBAGE)),
+        ("The inclusion of an assertion, which has the highest kind", "8 10", _prove_kind(10)),
     ], [
+        ("A certified envelope of kind 11", "1", _prove_kind(11)),
         ("The inclusion of another item id", "8", replace(_prove_inclusion(GARBAGE), item_id=fill(1))),
         ("An envelope outside namespace 0", "8", _prove_misplaced(1, BETA, ALPHA)),
         ("A delivery without legs", "9", replace(_prove_inclusion(DELIVERY), legs=())),
         ("An Ethereum bundle without legs", "9", replace(_prove_inclusion(EVM_BUNDLE), legs=())),
         ("An executor certificate with a leg", "10", _prove_misplaced(2, 0, ALPHA)),
-        ("A leg in namespace 0", "11", _prove_misplaced(1, 0, 0)),
+        *(
+            (f"A {position} leg in namespace 0", "11", _prove_misplaced(1, 0, *put((ALPHA,) * 3, [i], 0)))
+            for i, position in name_positions(3).items()
+        ),
         ("A proof with reordered legs", "11", replace(good, legs=(third, second, first))),
-        ("A leg with another digest", "11", replace(good, legs=((fill(1), first[1]), second, third))),
         (
             "A leg on another rollup",
             "11",
@@ -264,6 +344,18 @@ def _commit_to(entry: ExecutionEntry) -> tuple[Commitment, MerklePath]:
     return _make_commitment(exec_root=_compute_root(entries)), _build_path(entries, entry)
 
 
+def _make_deep_state() -> dict[str, int | bytes]:
+    """Return a state in which `kv/0` is below three branches, in a bucket of three entries."""
+
+    def count_shared_digits(key: str) -> int:
+        return next((depth for depth in range(3) if get_digit(key, depth) != get_digit("kv/0", depth)), 3)
+
+    def find(digits: int, number: int) -> Iterable[str]:
+        return islice((key for key in map("kv/{}".format, count()) if count_shared_digits(key) == digits), number)
+
+    return dict.fromkeys([*find(0, 4), *find(1, 4), *find(2, 6), *find(3, 3)], 7)
+
+
 def _list_states() -> tuple[Rows, Rows]:
     commitment, path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(STATE), fill(1), fill(2)))
 
@@ -271,7 +363,11 @@ def _list_states() -> tuple[Rows, Rows]:
         proof = KeyProof(ALPHA, key, state.get(key), TreeProof.build(state, key), 4, fill(1), fill(2), path)
         return StateProof(_certify([commitment]), replace(proof, **changes))
 
+    deep = _make_deep_state()
+    deep_commitment, deep_path = _commit_to(ExecutionEntry(ALPHA, 4, compute_state_root(deep), fill(1), fill(2)))
+    nested = replace(prove("kv/0", deep, entry_path=deep_path), chain=_certify([deep_commitment]))
     return [
+        ("A proof through three branches", "23 24", nested),
         ("A proof of an amount", "23 24", prove("kv/3")),
         ("A proof of bytes", "23 24", prove("kv/color")),
         ("A proof that a key is absent", "23 24", prove("kv/none")),
@@ -309,10 +405,12 @@ def _list_effects() -> tuple[Rows, Rows]:
     def make_receipt(*logs: object) -> bytes:
         return b"\x02" + bytes(rlp.encode([1, 0, bytes(256), logs]))
 
-    def seal(raw: bytes) -> CommittedEvmBlock:
-        receipt = make_receipt([bytes(20), [fill(1)], b"data"])
-        header = Header(transactions_root=compute_trie_root([raw]), receipts_root=compute_trie_root([receipt]))
-        return CommittedEvmBlock(rlp.encode(header), (raw,), (receipt,))
+    def seal(raw: bytes, others: int = 0) -> CommittedEvmBlock:
+        """The other transactions precede `raw`. Only their hashes matter, so they are short."""
+        transactions = (*(bytes([2, number]) for number in range(others)), raw)
+        receipts = (*transactions[:-1], make_receipt([bytes(20), [fill(1)], b"data"]))
+        header = Header(transactions_root=compute_trie_root(transactions), receipts_root=compute_trie_root(receipts))
+        return CommittedEvmBlock(rlp.encode(header), transactions, receipts)
 
     def prove(*blocks: CommittedEvmBlock) -> EffectsProof:
         rollups = (each.id for each in GENESIS.rollups if each.chain_id in (901, 902))
@@ -328,7 +426,13 @@ def _list_effects() -> tuple[Rows, Rows]:
     source, remote = seal(TRANSACTIONS[0].raw), seal(system)
     good = prove(source, remote)
     return [
-        ("A transaction that changed another chain", "28 29 30 31", good),
+        ("A transaction that changed another chain", "28 29 30 31", prove(seal(TRANSACTIONS[0].raw, 2), remote)),
+        ("A transaction that is alone in its blocks", "28 29 30 31", good),
+        (
+            "A transaction at index 130, whose key in the trie has two bytes",
+            "30",
+            prove(seal(TRANSACTIONS[0].raw, 130)),
+        ),
         ("A transaction at whose height the other chain sealed no block", "29", prove(source)),
         ("A transaction that did not change the other chain's block", "31", prove(source, seal(TRANSACTIONS[1].raw))),
     ], [
@@ -349,8 +453,14 @@ def _list_certificates() -> tuple[Rows, Rows]:
     def sign(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
         return CertificateFile(attestation, encode_signers(signers), samples.certify(attestation, signers).signatures)
 
+    def build(draft: Draft) -> Json:
+        genesis, certificate = certify_as_executors(draft)
+        return _give(CertificateFile(certificate.attestation, draft.bitmap, certificate.signatures), genesis)
+
+    signed, unsigned = list_certificate_rows("A heartbeat", "26", "27", build, of_executors=True)
     return [
         ("A verdict by two of three executors", "26 27", sign(verdict)),
+        *signed,
         ("A heartbeat by all executors", "26 27", sign(HeartbeatAttestation(EXTERNAL, 9), (0, 1, 2))),
         ("A root by two of three executors", "26 27", sign(RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2), fill(3)))),
     ], [
@@ -358,6 +468,7 @@ def _list_certificates() -> tuple[Rows, Rows]:
         ("A verdict with a signer beyond the executors", "26", sign(verdict, (0, 3))),
         ("A verdict for an embedded rollup", "26", sign(replace(verdict, rollup=ALPHA))),
         ("A verdict whose output has changed", "27", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
+        *unsigned,
     ]
 
 
@@ -393,7 +504,10 @@ def _make_handler(
     describe: Callable[[Any, Genesis], Json],
     list_rows: Callable[[], tuple[Rows, Rows]],
 ) -> Handler:
-    """Return the handler of one file format. The rules of a row are numbers within the section "Proof files"."""
+    """Return the handler of one file format. The rules of a row are numbers within the section "Proof files".
+
+    The value of a row is a file or a whole input. The first valid file is also tampered with and given longer chains.
+    """
 
     @samples.report_validity
     def run(given: Json) -> Json:
@@ -403,15 +517,20 @@ def _make_handler(
         return {**height, **describe(proof, genesis)}
 
     def list_cases() -> list[Case]:
-        cases = samples.list_validity_cases(
-            run, lambda file: {"genesis": to_wire(GENESIS), "file": to_wire(file)}, *list_rows()
-        )
+        valid, invalid = list_rows()
+        good = next(file for _, _, file in valid if isinstance(file, layout))
+        invalid += list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain")
+        if layout is not CertificateFile:
+            linked, unlinked = list_chain_rows(good, is_complete=layout is Receipt)
+            valid, invalid = valid + linked, invalid + unlinked
+        cases = samples.list_validity_cases(run, lambda row: row if type(row) is dict else _give(row), valid, invalid)
         return samples.expand_rules("objects#proof-files", cases)
 
     description = f"""Verify a file of the format {layout.KIND} (objects.md, "Proof files").
+        {"" if layout is CertificateFile else samples.KNOWN_EPOCHS}
         Input: {{genesis, file}}, both encoded. Output: {{valid: false}}, or {{valid: true}} with the proven facts:
         {facts}"""
-    return Handler(name, description, run, list_cases)
+    return Handler(name, "\n".join(filter(str.strip, description.splitlines())), run, list_cases)
 
 
 @samples.report_validity
@@ -457,6 +576,14 @@ def _list_data_cases() -> list[Case]:
             prove(aborted, replace(committed, legs=(make_leg().digest, leg.digest))),
         ),
     ]
+    aborts = [AbortedBundle(fill(number), (0, 1, 2)) for number in (7, 8)]
+    first, last = ([(each.id, index, Status.ABORT, ()) for index in each.leg_indices] for each in aborts)
+    three = prove(aborts[0], committed, aborts[1], root=_compute_root([*first, receipts[-1], *last]))
+    valid.append(("A proof of three bundles", root, three))
+    for subject, rules, proof in list_tamperings(
+        "A proof", "objects#data-proofs", decode(from_hex(three["proof"]), DataProof)
+    ):
+        invalid.append((subject, rules, three | {"proof": to_wire(proof)}))
     return samples.list_validity_cases(_verify_data, lambda given: given, valid, invalid)
 
 

@@ -83,7 +83,14 @@ GENESIS = Genesis(
     (),
     Parameters(),
 )
+SMALL_GENESIS = replace(GENESIS, rollups=GENESIS.rollups[:1])
 MESSAGE = CrossRollupMessage(ALPHA, BETA, "usd", ALICE, BOB, 5, fill(0x33), 0, 0)
+
+
+KNOWN_EPOCHS = (
+    "The genesis defines the committees of epochs 0 and 1 (E1), so only a later epoch is unknown and invalid."
+)
+"""Part of the description of each handler that verifies a file."""
 
 
 def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:
@@ -181,13 +188,17 @@ def list_validity_cases(
     valid: Iterable[tuple[str, str, Any]],
     invalid: Iterable[tuple[str, str, Any]],
 ) -> list[Case]:
-    """Turn rows of (subject, rules, value) into cases, and check that each has the outcome that its name states."""
+    """Turn rows of (subject, rules, value) into cases, and check that each has the outcome that its name states.
+
+    A derived row can equal an earlier one, and is then left out.
+    """
     cases = [Case(f"{subject} is valid", rules, make_input(value)) for subject, rules, value in valid]
     cases += [Case(f"{subject} is invalid", rules, make_input(value), True) for subject, rules, value in invalid]
     for case in cases:
         if run(case.input)["valid"] == case.is_negative:
             raise AssertionError(f"the specification contradicts the case: {case.name}")
-    return cases
+    first = {repr(case.input): case for case in reversed(cases)}
+    return [case for case in cases if first[repr(case.input)] is case]
 
 
 def expand_rules(section: str, cases: Iterable[Case]) -> list[Case]:

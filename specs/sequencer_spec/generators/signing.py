@@ -1,6 +1,5 @@
 """Vectors for what clients and validators sign: bundles, the binding, certificates and Ed25519 itself."""
 
-from dataclasses import replace
 from hashlib import sha512
 from itertools import count
 from typing import Any
@@ -11,11 +10,11 @@ from sequencer_spec.encoding import U64_MAX, decode, encode, require
 from sequencer_spec.ethereum import EvmCondition, EvmTerms, Transaction, compute_binding
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.certificates import Draft, list_certificate_rows
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, GENESIS, fill, make_bundle, make_leg, to_wire
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, get_public_key, sign, verify
 from sequencer_spec.types import bundle as types
 from sequencer_spec.types.commitment import CommitmentCertificate
-from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.vote import Certificate
 
 GROUP_ORDER = 2**252 + 27742317777372353535851937790883648493
@@ -131,50 +130,22 @@ def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule:
         certificate.verify(genesis.chain_id, genesis.committee)
         return {"signers": list(certificate.signers)}
 
-    def make(
-        *signers: int, powers: tuple[int, ...] = (1, 1, 1, 1), signed_kind: int = kind, epoch: int = 0, **changes: Any
-    ) -> tuple[Genesis, Any]:
-        genesis = replace(GENESIS, validators=samples.list_validators(*powers), rollups=GENESIS.rollups[:1])
-        signatures = samples.sign_quorum(signed_kind, 7, fill(2), signers, epoch=epoch, genesis=genesis)
-        prefix = (kind,) if layout is Certificate else ()
-        return genesis, replace(layout(*prefix, epoch, 7, fill(2), *signatures), **changes)
+    def build(draft: Draft, epoch: int = 0, signed_kind: int = kind) -> Json:
+        genesis, prefix = draft.set_committee(samples.SMALL_GENESIS), (kind,) if layout is Certificate else ()
+        signatures = draft.sign(genesis.chain_id, epoch, signed_kind, 7, fill(2))
+        certificate = layout(*prefix, epoch, 7, fill(2), draft.bitmap, signatures)
+        return {"genesis": to_wire(genesis), "certificate": to_wire(certificate)}
 
     def list_cases() -> list[Case]:
-        quorum, signed, bitmap = f"{rule} G1", f"{rule} G2", "objects#signer-bitmaps"
-        genesis, good = make(0, 1, 3)
-        valid = [
-            ("A certificate by three of four validators", f"{quorum} {bitmap}.2", (genesis, good)),
-            ("A certificate by the only validator", quorum, make(0, powers=(1,))),
-            ("A certificate by four of five validators", quorum, make(0, 1, 2, 4, powers=(1,) * 5)),
-            ("A certificate by one validator with 7 of 10 power", quorum, make(1, powers=(1, 7, 1, 1))),
-            ("A certificate with a bitmap of two bytes", f"{quorum} {bitmap}.1", make(*range(3, 10), powers=(1,) * 10)),
+        valid, invalid = list_certificate_rows("A certificate", f"{rule} G1", f"{rule} G2", build)
+        invalid += [
+            ("A certificate of epoch 1", f"{rule} G2", build(Draft(), epoch=1)),
+            ("A certificate of NOTARIZE votes", f"{rule} G2", build(Draft(), signed_kind=SignatureKind.NOTARIZE)),
         ]
-        invalid = [
-            ("A certificate without signers", quorum, make()),
-            ("A certificate by two of four validators", quorum, make(0, 1)),
-            ("A certificate by 2F + 1 of five validators", quorum, make(0, 1, 2, powers=(1,) * 5)),
-            ("A certificate by exactly two thirds of the power", quorum, make(0, 1, 2, 3, powers=(1,) * 6)),
-            ("A certificate by three validators with 3 of 10 power", quorum, make(0, 2, 3, powers=(1, 7, 1, 1))),
-            ("A certificate with a signer beyond the committee", quorum, make(0, 1, 2, 4)),
-            ("A certificate of epoch 1", signed, make(0, 1, 3, epoch=1)),
-            (
-                "A certificate of epoch 0 with signatures of epoch 1",
-                signed,
-                (genesis, replace(make(0, 1, 3, epoch=1)[1], epoch=0)),
-            ),
-            ("A certificate with NOTARIZE signatures", signed, make(0, 1, 3, signed_kind=SignatureKind.NOTARIZE)),
-            ("A certificate with signatures of another digest", signed, make(0, 1, 3, digest=fill(3))),
-            ("A certificate of another network", signed, (replace(genesis, name="other"), good)),
-            ("A bitmap that ends with a zero byte", f"{bitmap}.1", make(0, 1, 3, signer_bitmap=b"\x0b\0")),
-            ("A certificate with signatures in descending order", f"{bitmap}.2", make(3, 1, 0)),
-            ("A certificate with fewer signatures than signers", rule, make(0, 1, 2, signer_bitmap=b"\x0f")),
-            ("A quorum with an additional false signature", rule, make(0, 1, 2, 2, signer_bitmap=b"\x0f")),
-        ]
-        return samples.list_validity_cases(
-            run, lambda pair: {"genesis": to_wire(pair[0]), "certificate": to_wire(pair[1])}, valid, invalid
-        )
+        return samples.list_validity_cases(run, lambda given: given, valid, invalid)
 
-    description = f"""Decode a {layout.__name__} (objects.md) and verify it against the genesis committee.
+    description = f"""Decode a {layout.__name__} (objects.md) and verify it for epoch 0.
+        A certificate of any other epoch is invalid here, even one of epoch 1, whose committee has the same members.
         Input: {{genesis, certificate}}, both encoded.
         Output: {{valid: false}}, or {{valid: true, signers: [index]}}."""
     return Handler(name, description, run, list_cases)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, list_validity_cases, report_validity, to_wire
+from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
 
@@ -108,6 +109,22 @@ def _list_tree_proof_cases() -> list[Case]:
         ("A proof with 65 levels", rule, TreeProof((), ((0, ()),) * 65)),
         ("A bucket that stores the amount zero", "objects#encoding", TreeProof((("kv/0", 0),), ())),
     ]
+    four, empty_levels = tuple(_make_state(4).items()), ((0, ()),) * 3
+    for i, position in name_positions(3).items():
+        own = 1 << get_digit("kv/0", i)
+        other = 2 if own == 1 else 1
+        for text, level in {
+            "includes the key's own child": (own, (fill(1),)),
+            "lacks a digest": (other, ()),
+            "has a surplus digest": (other, (fill(1), fill(2))),
+            "has a zero digest": (other, (fill(0),)),
+        }.items():
+            invalid.append(
+                (f"A proof whose {position} level {text}", rule, TreeProof((), put(empty_levels, [i], level)))
+            )
+        invalid.append(
+            (f"A bucket whose {position} pair has one key", rule, TreeProof(put(four, [i + 1], four[i]), ()))
+        )
     return list_validity_cases(
         _follow_tree_proof, lambda proof: {"key": "kv/0", "proof": to_wire(proof)}, valid, invalid
     )

@@ -82,3 +82,4 @@ class OutcomeLeaf:
 
     def validate(self) -> None:
         require(self.status in (Status.COMMIT, Status.ABORT), "an outcome must be COMMIT or ABORT")
+        require(self.status == Status.ABORT or not self.reason, "a COMMIT has no reason")

@@ -30,7 +30,7 @@ export const isReference = (value: Argument): value is Reference => typeof value
 export const isBytes = (value: Argument | undefined): value is Hex =>
   typeof value === "string" && value.startsWith("0x");
 
-const reference = c.struct<Reference>({ leg: c.u8, output: c.name });
+const reference = c.struct<Reference>({ leg: c.uint(15), output: c.name });
 const [argumentText, argumentBytes] = [c.text(128), c.bytes(0, 1024)];
 const argument: c.Codec<Argument> = {
   write(value, path) {

@@ -11,7 +11,9 @@ from sequencer.protocol import light
 from sequencer.protocol.chain.batch import BatchHeader, compute_payload_hash, decode_payload
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.directory import ExecutorKey, RollupRequest
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
@@ -20,17 +22,20 @@ from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.peer_messages import Channel, decode_message
+from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.cross_rollup import MessageDelivery
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmCondition, EvmConditionKind, hash_conditions
-from sequencer.protocol.items.inbox import Segment, cut_segments
+from sequencer.protocol.items.inbox import InboxBody, Segment, cut_segments
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item, compute_item_id, get_item_kind
 from sequencer.protocol.items.leaves import MerklePath, decode_leg_leaf
 from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection
+from sequencer.protocol.items.steps import Step
 from sequencer.protocol.light.data import verify_data
 from sequencer.protocol.results.data_proof import DataProof
 from sequencer.protocol.results.proofs import ListProof
+from sequencer.protocol.security.uploads import UploadContent
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.state.tree_proof import TreeProof, prove
@@ -183,7 +188,7 @@ def _verify_data(given: Json) -> Json:
 
 def _decode_object(given: Json) -> Json:
     value = _read(given, "bytes", _TYPES[given["type"]])
-    return {"digest": to_hex(value.digest)} if hasattr(value, "digest") else {}
+    return {"digest": to_hex(value.digest)} if given["type"] in _DIGESTED_TYPES else {}
 
 
 def _read_payload(given: Json) -> Json:
@@ -247,8 +252,15 @@ def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
 
 _TYPES: dict[str, object] = {
     "Attestation": Attestation,
+    "Offence": Offence,
+    "UploadContent": UploadContent,
+    **{
+        cls.__name__: cls
+        for cls in (Bundle, MessageDelivery, Step, InboxBody, Registration, RollupRequest, ExecutorKey)
+    },
     **{cls.__name__: cls for cls in (Operation, Leg, BatchHeader, BlockHeader, Commitment, OutcomeLeaf, ListProof)},
 }
+_DIGESTED_TYPES = ("Leg", "Commitment", "Attestation", "BatchHeader", "BlockHeader")
 _VERIFIERS: dict[str, Callable[[Json], Json]] = {
     "vote_certificate": partial(_verify_certificate, Certificate),
     "commitment_certificate": partial(_verify_certificate, CommitmentCertificate),

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from sequencer_spec.encoding import U64_MAX
+from dataclasses import replace
+from functools import partial
+
+from sequencer_spec.encoding import U64_MAX, decode, encode
+from sequencer_spec.generators.certificates import list_certificate_rows
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, FEED, GAMMA
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
 from sequencer_spec.generators.inbox import FREEZE, checkpoint, deposit
+from sequencer_spec.generators.samples import get_key
+from sequencer_spec.signatures import SignatureKind
+from sequencer_spec.types.inbox import InboxItem
 
 INBOX = Suite(has_executors=True, has_l1=True)
 FORCED_ONLY = (U64_MAX, U64_MAX)
@@ -23,15 +30,39 @@ def _(s: Scenario) -> None:
     s.bundle(spend)
 
 
-@INBOX.case("only a quorum of the current epoch can certify a segment", "B4.7 B4.8")
+@INBOX.case("a segment has the current epoch and the valid entries that were signed", "B4.7 B4.8")
 def _(s: Scenario) -> None:
     entries = [deposit(ALPHA, ALICE, 5)]
-    for signers in (("v0", "v1"), ("v0", "v1", "v1"), ("v1", "v0", "v2"), ("v0", "v1", "alice")):
-        s.add(s.certify_segment(entries, signers), f"segment signed by {', '.join(signers)}", "BAD_SIGNATURE")
     s.add(s.certify_segment(entries, epoch=1), "segment of epoch 1", "STALE")
     s.add(s.certify_segment(entries).replace(entries[0], deposit(ALPHA, ALICE, 6)), "altered entry", "BAD_SIGNATURE")
     for invalid in ([b"\5"], [entries[0] + b"\0"], [b"\2" + bytes(20)] * 17):
         s.add(s.certify_segment(invalid), "invalid entries", "MALFORMED")
+
+
+def _add_certificate_cases() -> None:
+    """Add one case per committee, which has the faults that every kind of certificate can have."""
+    valid, invalid = list_certificate_rows("segment", "B4.8", "B4.7", lambda draft: draft, has_bitmap=False)
+
+    def build(powers: tuple[int, ...], s: Scenario) -> None:
+        for row in (row for row in (*invalid, *valid) if row[2].powers == powers):
+            text, _, draft = row
+            body = decode(s.certify_segment([checkpoint(0, 1)], ["v0"]), InboxItem).body
+            subject = (body.epoch, SignatureKind.INBOX_SEGMENT, body.first_index + 1, body.inbox_hash)
+            keys = tuple(get_key(f"v{signer}") for signer in draft.signers)
+            item = encode(InboxItem(replace(body, signers=keys), draft.sign(s.genesis.chain_id, *subject)))
+            if row in valid:
+                with s.segment(signers=[f"v{signer}" for signer in draft.signers]):
+                    s.entry(checkpoint(0, 1), "checkpoint")
+                s.advance()
+            else:
+                s.add(item, text, "BAD_SIGNATURE" if keys else "MALFORMED")
+
+    for powers in dict.fromkeys(draft.powers for _, _, draft in invalid):
+        name = f"a segment needs one valid signature for each signer of a quorum of the powers {powers}"
+        INBOX.case(name, "B4.7 B4.8", powers=powers)(partial(build, powers))
+
+
+_add_certificate_cases()
 
 
 @INBOX.case("a block admits only the next segment, and only one", "B4.8")

@@ -50,12 +50,13 @@ def make_genesis(
     room: int | None = None,
     has_l1: bool = False,
     rollup_room: int | None = None,
+    powers: tuple[int, ...] = (1, 1, 1, 1),
     **parameters: Any,
 ) -> Genesis:
     """Return a genesis at time 0 with one validator, so the grace period is 6 heights.
 
-    `room` is that of the system state, and `rollup_room` that of each rollup (A28). With an L1, the genesis has four
-    validators and no ether.
+    `room` is that of the system state, and `rollup_room` that of each rollup (A28). With an L1, the genesis has
+    validators with `powers` and no ether.
     """
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
@@ -64,7 +65,7 @@ def make_genesis(
         rollups = tuple(
             replace(each, state=tuple(pair for pair in each.state if "eth" not in pair[0])) for each in rollups
         )
-        genesis = add_l1(replace(genesis, validators=list_validators(1, 1, 1, 1), rollups=rollups))
+        genesis = add_l1(replace(genesis, validators=list_validators(*powers), rollups=rollups))
     sizes = Quotas(genesis).sizes
     if rollup_room is not None:
         rollups = tuple(replace(each, state_quota=sizes.get(each.id, 0) + rollup_room) for each in genesis.rollups)

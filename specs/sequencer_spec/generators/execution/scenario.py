@@ -185,12 +185,16 @@ class Scenario:
         return self._apply(item, check_item(item, self.interpreter.genesis), text, expect, at)
 
     @contextmanager
-    def segment(self) -> Iterator[None]:
-        """Add an INBOX item that holds the entries, and forces the items, that are added meanwhile."""
+    def segment(self, **options: Any) -> Iterator[None]:
+        """Add an INBOX item that holds the entries, and forces the items, that are added meanwhile.
+
+        The options are those of `certify_segment`.
+        """
         self._segment = entries = list[tuple[bytes, str]]()
         yield
         self._segment = None
-        self.add(self.certify_segment([entry for entry, _ in entries]), " | ".join(text for _, text in entries))
+        item = self.certify_segment([entry for entry, _ in entries], **options)
+        self.add(item, " | ".join(text for _, text in entries))
 
     def entry(self, entry: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
         """Add a deposit, a checkpoint or the freeze to the open segment."""
