@@ -191,7 +191,7 @@ class RecoveryChecker(Observer):
         changed = reference.changed.get(rollup, 0)
         sources = [each for each in self._honest if each in node.others and not self._is_behind(each)]
         is_certified = rollup in reference.roots and reference.roots[rollup].height >= changed
-        needed = 1 if is_certified else self._history.genesis.item_rules.executor_sets[rollup].threshold
+        needed = 1 if is_certified else reference.network.item_rules.executor_sets[rollup].threshold
         return changed <= node.store.durable.height or len(sources) >= needed
 
     def _is_behind(self, node: Executor) -> bool:
