@@ -109,7 +109,7 @@ class Decryption:
         shares = (pvss.create_share(self.ciphertexts[n], index, secret_key) for n, index in self.list_slots(validator))
         return ValidatorShares(validator, b"".join(shares))
 
-    def _read_shares(self, released: ValidatorShares) -> dict[tuple[int, int], bytes]:
+    def read_shares(self, released: ValidatorShares) -> dict[tuple[int, int], bytes]:
         """Return a validator's shares by slot, or nothing unless all of them are present and valid (H7)."""
         slots, size, ciphertexts = self.list_slots(released.validator), pvss.SHARE_BYTES, self.ciphertexts
         shares = {slot: released.shares[size * position :][:size] for position, slot in enumerate(slots)}
@@ -125,7 +125,7 @@ class Decryption:
 
         The caller applies each plaintext and passes the result to `record_plaintext` of its encrypted bundle.
         """
-        shares = {slot: share for each in released for slot, share in self._read_shares(each).items()}
+        shares = {slot: share for each in released for slot, share in self.read_shares(each).items()}
         plaintexts: list[tuple[EncryptedBundle, bytes, CheckedItem]] = []
         for number, encrypted in enumerate(each for each in self.bundles if each.ciphertext):
             assert encrypted.ciphertext is not None

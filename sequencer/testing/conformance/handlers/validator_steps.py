@@ -78,16 +78,11 @@ class _Driver:
         return self._report.collect(self._replica)
 
     def _boot(self) -> None:
-        genesis = self._genesis
         self._replica = Replica(self._config, replace(self._store.load(), alarm=self._alarm))
         self._perform(self._replica.start(self._now))
-        have = messages.Have((), (0,) * genesis.committee.size, ())
-        hello = messages.Hello(
-            messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have
-        )
         for peer in self._peers:
             self._handle(events.PeerConnected(peer))
-            self._handle(events.MessageReceived(peer, hello))
+            self._handle(events.MessageReceived(peer, make_first_hello(self._genesis)))
         self._report.sent = [each for each in self._report.sent if each["type"] != "hello"]
 
     def _advance(self, time_ms: int) -> None:
@@ -278,6 +273,12 @@ class _Report:
         certificates = sorted(self._durable.certificates.values(), key=lambda each: (each.view, each.kind))
         below = [_name_certificate(each) for each in certificates if each.view < view + (kind is RecordKind.FINALIZE)]
         return self._list_record(kind, view, digest) + ["header"] * has_header + below
+
+
+def make_first_hello(genesis: Genesis) -> messages.Hello:
+    """Return the HELLO of a validator that starts for the first time."""
+    have = messages.Have((), (0,) * genesis.committee.size, ())
+    return messages.Hello(messages.PROTOCOL_VERSION, genesis.chain_id, 0, 1, 0, 0, genesis.header.digest, (), (), have)
 
 
 def read_message(data: bytes) -> messages.PeerMessage:

@@ -1,0 +1,312 @@
+"""Cases for a full node: block sync, state sync and the fetching of epoch changes (R2, E6, E13)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.generators.case import Case, to_hex
+from sequencer_spec.generators.inbox import certify, deposit
+from sequencer_spec.generators.replication.network import STAKE_UNIT, Network
+from sequencer_spec.generators.replication.scenario import Rows, Scenario, collect_cases, prove_by_last
+from sequencer_spec.generators.samples import ALICE, BOB, fill, make_leg
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import EpochChanges, GetEpochChanges, SnapshotChunk, SnapshotManifest, SnapshotOffer
+from sequencer_spec.snapshots import Snapshot
+from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.bundle import Operation
+from sequencer_spec.types.inbox import InboxBody
+from sequencer_spec.types.vote import VoteKind
+
+ALL = (0, 1, 2, 3)
+FOLLOW = "p2p#requesting-blocks"
+POSITIONS = ("first", "middle", "last")
+NO_OFFER = SnapshotOffer(0, 0, None)
+
+
+def list_cases() -> list[Case]:
+    """Return the cases of `sync_steps`."""
+    groups = (_verify_blocks, _rotate, _verify_snapshots, _cross_epochs, _fetch_changes, _trust)
+    return collect_cases(group() for group in groups)
+
+
+def _follow(n: Network, observe: str = "sync_request") -> Scenario:
+    """Return a node that has found no snapshot and has asked peer 0 for block 1."""
+    return Scenario(n, observe).receive(ALL, NO_OFFER)
+
+
+def _offer(s: Scenario, manifest: SnapshotManifest, *providers: int) -> Scenario:
+    """Let the providers offer a snapshot, after the other peers have offered none."""
+    s.receive([peer for peer in ALL if peer not in providers], NO_OFFER)
+    return s.receive(providers, SnapshotOffer(1, manifest.header.height, manifest))
+
+
+def _forge(certificate: Any) -> Any:
+    return replace(certificate, signatures=(*certificate.signatures[:-1], certificate.signatures[0]))
+
+
+def _make_run(n: Network, fault: str = "", position: int = 0) -> list[FinalizedBlock]:
+    """Return three blocks with two batches each. A quorum has finalized the last, whatever the fault."""
+    parent, blocks = n.genesis.header, []
+    for index in range(3):
+        own = fault if index == position else ""
+        first = n.make_batch(parent, [b"a"], **({"position": 9} if own == "a batch of another position" else {}))
+        second = n.make_batch(parent, [], position=parent.cut[0].position + 2, parent=first.digest)
+        changes: dict[str, Any] = {
+            "another parent": {"parent_digest": fill(9)},
+            "a skipped height": {"height": parent.height + 2},
+        }
+        block = n.make_block(parent, first, second, **changes.get(own, {}))
+        batches = {
+            "a batch with a forged signature": (replace(first, signature=second.signature), second),
+            "a batch with an altered payload": (replace(first, payload=encode([b"b"])), second),
+            "a batch that its successor does not name": (n.make_batch(parent, [b"b"]), second),
+            "a batch that its cut does not name": (first, n.make_batch(parent, [], position=second.header.position)),
+            "a missing batch": (second,),
+            "a batch too many": (first, second, n.make_batch(block.header, [])),
+        }
+        blocks.append(replace(block, batches=batches.get(own, block.batches)))
+        parent = block.header
+    return prove_by_last(blocks)
+
+
+def _verify_blocks() -> Rows:
+    n = Network()
+    blocks = prove_by_last([n.extend(n.make_item(sequence=number)) for number in range(3)])
+    s = _follow(n).expect("sync_request 1 to 0").respond(0, *blocks, commitment=n.certify_height(3))
+    s.expect(height=3, alarm=None).expect_after(50, "sync_request 4 to 0")
+    yield "One finalization proves three blocks, which the node executes", f"R2.2 R2.4 {FOLLOW}.5", s
+
+    for height in (1, 3):
+        s = _follow(n).respond(0, *blocks, commitment=n.certify_height(height, exec_root=fill(9))).expect(alarm=True)
+        yield f"A certificate for another result of block {height} raises the alarm", f"R2.4 {FOLLOW}.5 {FOLLOW}.6", s
+
+    def reject(*blocks: FinalizedBlock) -> Scenario:
+        return _follow(n).respond(0, *blocks).expect(banned=[0], height=0).wait(50).expect("sync_request 1 to 1")
+
+    for fault, rule, positions in (
+        ("another parent", "R2.1", (0, 1, 2)),
+        ("a skipped height", "R2.1", (1, 2)),
+        ("a batch with a forged signature", "R2.3", (0, 1, 2)),
+        ("a batch with an altered payload", "R2.3", (0, 1, 2)),
+        ("a batch that its successor does not name", "R2.3", (1,)),
+        ("a batch that its cut does not name", "R2.3", (0, 1, 2)),
+        ("a batch of another position", "R2.3", (1,)),
+        ("a missing batch", "R2.3", (0, 2)),
+        ("a batch too many", "R2.3", (2,)),
+    ):
+        for position in positions:
+            name = f"A response whose {POSITIONS[position]} block has {fault} bans its sender"
+            yield name, f"{rule} R2.5 {FOLLOW}.4", reject(*_make_run(n, fault, position))
+
+    first, second, last = _make_run(n)
+    second = replace(second, finalization=n.finalize(second.header))
+    for fault, certificate in (
+        ("no finalization", None),
+        ("only a notarization", n.finalize(last.header, kind=VoteKind.NOTARIZE)),
+        ("the finalization of another block", n.finalize(replace(last.header, time_ms=1))),
+        ("a finalization by two of four", n.finalize(last.header, (0, 1))),
+        ("a finalization with a forged signature", _forge(last.finalization)),
+    ):
+        s = reject(first, second, replace(last, finalization=certificate))
+        yield f"A response whose last block has {fault} bans its sender", f"R2.2 R2.5 {FOLLOW}.4", s
+
+    s = _follow(n).respond(0, second, last).expect(height=0).wait(50).expect("sync_request 1 to 1")
+    s.respond(1, first, second, last).expect(height=3)
+    yield "A response that starts above the requested height is discarded without a ban", "R2", s
+
+    n = Network(has_l1=True)
+    body = InboxBody(0, 0, ZERO_DIGEST, (deposit(1, BOB, 5),), ())
+    s = _follow(n).respond(0, n.extend(certify(n.genesis.chain_id, body, ("v0", "v1", "v2")))).expect(height=1)
+    assert n.ledger.inbox[0] == 1
+    yield "A block with a deposit is executed without the L1", "B4.11", s
+
+
+def _rotate() -> Rows:
+    n = Network()
+    s = _follow(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(50, "sync_request 1 to 2")
+    s.wait(50).step(disconnect=2).expect("sync_request 1 to 3").wait(2_000).expect("sync_request 1 to 0")
+    yield "Silence, an empty response and a disconnection each switch to the next validator", f"{FOLLOW}.2", s
+
+    s = _follow(n)
+    for block in n.grow(5):
+        s.wait(1_999).respond(0, block).expect(f"sync_request {block.header.height + 1} to 0")
+    s.wait(100).respond(0, n.extend()).expect("sync_request 7 to 1")
+    yield "A validator that has been in use for 10 s is left", f"{FOLLOW}.2", s
+
+    data = encode(n.ledger.take_snapshot())
+    s = _follow(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
+    s.respond(0, oldest=5).expect("sync_request 1 to 1").respond(1, oldest=5).expect("get_snapshot to 0 1 2 3")
+    _offer(s, n.make_manifest(data, 6), 1).expect("get_snapshot_chunk 6 0 to 1").wait(50).expect()
+    s.receive(1, SnapshotChunk(6, 0, data)).expect("sync_request 7 to 2", height=6)
+    yield "If the next block is pruned, the node installs a snapshot and requests the blocks above", f"{FOLLOW}.1", s
+
+
+def _verify_snapshots() -> Rows:
+    n = Network(retain_heights=2)
+    n.extend(n.make_item())
+    n.extend(n.make_item(sequence=1))
+    snapshot = n.ledger.take_snapshot()
+    n.grow(3)
+    data = encode(snapshot)
+    manifest = n.make_manifest(data, 2)
+
+    def download(data: bytes, offered: bytes, *providers: int) -> Scenario:
+        s = _offer(Scenario(n, "get_snapshot_chunk"), n.make_manifest(offered, 2), *providers)
+        return s.expect("get_snapshot_chunk 2 0 to 1").receive(1, SnapshotChunk(2, 0, data))
+
+    yield (
+        "A snapshot that matches a certified commitment is installed",
+        "R2.6 R2.7",
+        download(data, data, 1).expect(height=2),
+    )
+
+    chain = manifest.chain
+    invalid = {
+        "another header": replace(manifest, header=replace(manifest.header, time_ms=1)),
+        "a certificate by two of four": n.make_manifest(data, 2, (0, 1)),
+        "a forged signature": replace(manifest, chain=replace(chain, certificate=_forge(chain.certificate))),
+        "a certificate for another block": replace(manifest, chain=replace(chain, commitments=chain.commitments[:3])),
+    }
+    for index, position in enumerate(POSITIONS):
+        commitments = list(chain.commitments)
+        for below in range(index, -1, -1):  # Only the link above `index` breaks.
+            commitments[below] = replace(commitments[below], exec_root=fill(9))
+        for above in range(1, index + 1):
+            commitments[above] = replace(commitments[above], parent=commitments[above - 1].digest)
+        invalid[f"a broken {position} link"] = replace(manifest, chain=replace(chain, commitments=tuple(commitments)))
+    for fault, each in invalid.items():
+        s = _offer(Scenario(n, "get_snapshot_chunk"), each, 1).expect(banned=[1])
+        yield f"A manifest with {fault} bans its sender before any chunk is requested", "R2.6", s
+
+    def alter_state(index: int) -> Snapshot:
+        namespaces, state = list(snapshot.namespaces), snapshot.namespaces[index].state
+        assert isinstance(state, tuple)
+        entries = tuple((key, 10**6 if ALICE.hex() in key and type(value) is int else value) for key, value in state[0])
+        namespaces[index] = replace(namespaces[index], state=(entries,))
+        return replace(snapshot, namespaces=tuple(namespaces))
+
+    genesis, parent, newest = snapshot.decided
+    for fault, altered in (
+        ("an altered system state", alter_state(0)),
+        ("an altered balance on a rollup", alter_state(1)),
+        ("no outcome in its last block", replace(snapshot, decided=(genesis, parent, (newest[0], ())))),
+        ("no outcome in an earlier block", replace(snapshot, decided=(genesis, (parent[0], ()), newest))),
+        (
+            "an altered old commitment",
+            replace(snapshot, decided=((replace(genesis[0], time_ms=1), ()), parent, newest)),
+        ),
+    ):
+        s = download(encode(altered), encode(altered), 1, 3).expect(banned=[1, 3], height=0)
+        yield f"A snapshot with {fault} bans all of its providers", "R2.7 R2.8 messages#snapshotmanifest.1", s
+
+    s = download(encode(alter_state(1)), data, 1).expect(banned=[1], height=0)
+    yield "A chunk that differs from the manifest bans its sender", "R2", s
+
+
+def _cross_epochs() -> Rows:
+    n = Network(epoch_ms=2_000)
+    first, closing, following = n.grow(3)
+    unproven = prove_by_last([first, closing, closing])[:2]
+
+    s = _follow(n).respond(0, *unproven, epoch_change=n.end_epoch(0)).expect(height=2, epoch=1).wait(50)
+    yield (
+        "An epoch change replaces the finalization of the closing block",
+        "E6.10 R2.2",
+        s.respond(0, following).expect(height=3),
+    )
+    for fault, change in (
+        ("by two of four", n.end_epoch(0, (0, 1))),
+        ("of another block", n.end_epoch(0, block_digest=fill(9))),
+    ):
+        s = _follow(n).respond(0, *unproven, epoch_change=change).expect(banned=[0], height=0)
+        yield f"An epoch change {fault} does not replace a finalization", "E6.10 R2.2", s
+
+    for subject, block in (("a suffix block", n.make_block(closing.header)), ("the next epoch", following)):
+        s = _follow(n).respond(0, first, closing, block).expect(banned=[0], height=0)
+        yield f"A response that continues with {subject} bans its sender", "E6.9", s
+
+    s = _follow(n, "get_epoch_changes").respond(0, first, closing).expect("get_epoch_changes 0 to 0", epoch=0)
+    s.expect_after(500, "get_epoch_changes 0 to 1").receive(1, EpochChanges((n.end_epoch(0),))).expect(epoch=1)
+    yield (
+        "After the closing block, the node asks for the epoch change until it has it",
+        "E6.5 E5.10",
+        s.wait(900).expect(),
+    )
+
+    s = _follow(n).receive(0, EpochChanges((n.end_epoch(0),))).expect(changes=1, epoch=0)
+    s.respond(0, first).expect(epoch=0).wait(50).respond(0, closing).expect(epoch=1)
+    yield "An epoch change does not end the epoch before the closing block is executed", "E5.10", s
+
+    s = _follow(n).respond(0, first, closing).receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
+    yield "An epoch change with another commitment raises the alarm", "E5.10", s.expect(alarm=True, epoch=0)
+
+
+def _fetch_changes() -> Rows:
+    n = Network(epoch_ms=2_000, retain_heights=2)
+    unbond = Operation("unbond", (STAKE_UNIT,))
+    n.extend(*(n.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)))
+    n.grow(4)
+    assert sorted(each.power for each in n.ledger.get_committee(2).validators) == [1, 1, 2, 2]
+    data, changes = encode(n.ledger.take_snapshot()), (n.end_epoch(0), n.end_epoch(1))
+    manifest = n.make_manifest(data, 5, (0, 2, 3))
+
+    def offer(manifest: SnapshotManifest, *providers: int) -> Scenario:
+        s = _offer(Scenario(n, "get_epoch_changes get_snapshot_chunk epoch_changes"), manifest, *providers)
+        return s.expect(f"get_epoch_changes 0 to {providers[0]}")
+
+    s = offer(manifest, 1, 3).expect_after(500, "get_epoch_changes 0 to 3")
+    s.receive(3, EpochChanges(changes[:1])).expect("get_epoch_changes 1 to 1")
+    s.receive(1, EpochChanges(changes[1:])).expect("get_snapshot_chunk 5 0 to 1")
+    s.receive(1, SnapshotChunk(5, 0, data)).expect(height=5, epoch=2)
+    s.receive(0, GetEpochChanges(0)).expect("epoch_changes 0 1 to 0")
+    yield "An offer of a later epoch waits for its committee, and the changes outlast the blocks", "E6.4 E6.7 E6.11", s
+
+    s = offer(n.make_manifest(data, 5), 1).receive(1, EpochChanges(changes)).expect(banned=[1], changes=2)
+    yield "An offer whose signers were a quorum only in earlier epochs bans its sender", "E6.11", s
+
+    for position in (0, 1):
+        forged = list(changes)
+        forged[position] = n.end_epoch(position, (0, 1))
+        s = offer(manifest, 1, 3).receive(1, EpochChanges(tuple(forged)))
+        s.expect(f"get_epoch_changes {position} to 3", banned=[1], changes=position)
+        yield f"An invalid end of epoch {position} bans its sender after the earlier ones are stored", "E6.6", s
+
+    s = offer(manifest, 1).receive(1, EpochChanges(changes[1:])).expect(changes=0)
+    yield "An epoch change that skips an epoch is not stored", "E6.6", s
+
+
+def _trust() -> Rows:
+    """Epoch 0 is trusted until 4,000 ms, and epoch 1 until 6,000 ms."""
+    n = Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1)
+    n.grow(1)
+    old = encode(n.ledger.take_snapshot())
+    n.grow(2)
+    new = encode(n.ledger.take_snapshot())
+    n.grow(1)
+    changes = (n.end_epoch(0), n.end_epoch(1))
+    trusts = [{"epoch": epoch, "digest": to_hex(each.commitment.digest)} for epoch, each in enumerate(changes)]
+
+    s = Scenario(n, "get_epoch_changes", trust=trusts[0]).expect("get_epoch_changes 0 to 0")
+    s.receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
+    s.expect("get_epoch_changes 0 to 1", banned=[0], changes=0).receive(1, EpochChanges(changes[:1])).expect(changes=1)
+    yield "A validly signed epoch change that contradicts the trusted epoch bans its sender", "E13.1", s
+
+    s = Scenario(n, "sync_request get_snapshot", trust=trusts[1]).expect().wait(1_100).expect()
+    s.receive(2, EpochChanges(changes[:1])).expect(changes=1).wait(1_100).expect()
+    s.receive(2, EpochChanges(changes[1:])).expect("get_snapshot to 0 1 2 3").receive(ALL, NO_OFFER)
+    yield "Nothing is requested before the end of the trusted epoch", "E13.2", s.expect("sync_request 1 to 0")
+
+    for subject, start_ms, trust, height, is_installed in (
+        ("that the genesis committee still vouches for", 3_999, None, 1, True),
+        ("after the trusting period of the genesis committee", 4_000, None, 1, False),
+        ("of a recent epoch without a trusted epoch", 5_000, None, 3, False),
+        ("of the epoch after the trusted one", 5_999, trusts[0], 3, True),
+        ("of the expired trusted epoch itself", 5_000, trusts[0], 1, False),
+        ("after the trusting period of the trusted epoch's successor", 6_000, trusts[0], 3, False),
+    ):
+        s, data = Scenario(n, "", start_ms=start_ms, trust=trust), old if height == 1 else new
+        _offer(s.receive(0, EpochChanges(changes[:1])), n.make_manifest(data, height), 1)
+        s.receive(1, SnapshotChunk(height, 0, data)).expect(height=height * is_installed).is_negative = not is_installed
+        yield f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}", "E13.3", s

@@ -1,0 +1,152 @@
+"""The chain that the peers of a case have finalized, and the objects that they can sign."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from sequencer_spec.encoding import encode
+from sequencer_spec.ethereum import get_address
+from sequencer_spec.generators import samples
+from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer, release_shares
+from sequencer_spec.generators.samples import ALICE, BOB, get_encryption_key, get_seed
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.peer_messages import SnapshotManifest
+from sequencer_spec.proofs import CertifiedChain
+from sequencer_spec.replication.ledger import Ledger
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
+from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Tip, compute_flags, make_base_header
+from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
+from sequencer_spec.types.encryption import ValidatorShares, pad
+from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.l1 import L1Config, L1Vote, compute_l1_checkpoint_digest, sign_l1_digest
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.vote import Certificate, VoteKind
+
+ME = 3
+"""The validator under test. It leads no finalized block and signs no certificate."""
+PEERS = (0, 1, 2)
+BLOCK_INTERVAL_MS = 1_000
+STAKE_UNIT = Parameters().stake_unit
+
+
+def get_l1_key(validator: int) -> bytes:
+    """Return a validator's secret L1 key."""
+    return get_seed(f"l1-v{validator}")
+
+
+class Network:
+    """Four validators with two stake units each. Alice owns v0 and Bob v1. All batches are in the lane of v0."""
+
+    def __init__(self, has_l1: bool = False, **parameters: Any) -> None:
+        validators = tuple(
+            replace(
+                each,
+                account={0: ALICE, 1: BOB}.get(index),
+                l1_address=get_address(get_l1_key(index)),
+                encryption_key=get_encryption_key(index),
+            )
+            for index, each in enumerate(samples.list_validators(2, 2, 2, 2))
+        )
+        self.genesis = replace(
+            samples.GENESIS,
+            time_ms=1_800_000_000_000,
+            validators=validators,
+            rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)),),
+            fee_balances=tuple(sorted([(ALICE, 10**9), (BOB, 10**9)])),
+            parameters=Parameters(**parameters),
+            l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,
+        )
+        self.ledger = Ledger(self.genesis)
+        self.headers = [self.genesis.header]
+        self.shares: dict[int, list[ValidatorShares]] = {}
+        """Those of the peers, by height."""
+
+    def sign_quorum(
+        self, kind: int, epoch: int, number: int, digest: bytes, signers: Sequence[int] = PEERS
+    ) -> tuple[bytes, tuple[bytes, ...]]:
+        """Return the bitmap and the signatures of the validators with these ids."""
+        members = self.ledger.get_committee(epoch).validators
+        indices = [index for index, each in enumerate(members) if each.id in signers]
+        message = compute_signing_bytes(self.genesis.chain_id, epoch, kind, number, digest)
+        return encode_signers(indices), tuple(sign(get_seed(members[index].name), message) for index in indices)
+
+    def finalize(
+        self, header: BlockHeader, signers: Sequence[int] = PEERS, kind: VoteKind = VoteKind.FINALIZE
+    ) -> Certificate:
+        subject = header.epoch, header.view, header.digest
+        return Certificate(kind, *subject, *self.sign_quorum(kind, *subject, signers))
+
+    def make_batch(self, parent: BlockHeader, items: Sequence[bytes], /, **changes: Any) -> Batch:
+        """Return the batch that follows the parent's tip."""
+        payload, tip = encode(items), parent.cut[0]
+        content = compute_payload_hash(payload), len(payload), len(items)
+        header = replace(BatchHeader(parent.epoch, 0, tip.position + 1, tip.digest, *content), **changes)
+        return Batch(header, sign(get_seed("v0"), header.compute_signing_bytes(self.genesis.chain_id)), payload)
+
+    def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
+        """Return a finalized child, which is one second younger."""
+        committee, time_ms = self.ledger.get_committee(parent.epoch), parent.time_ms + BLOCK_INTERVAL_MS
+        view = next(view for view in range(parent.view + 1, parent.view + 9) if committee.get_leader(view) != ME)
+        closing_ms = self.genesis.time_ms + (parent.epoch + 1) * self.genesis.parameters.epoch_ms
+        tip = Tip(parent.cut[0].position + len(batches), batches[-1].digest) if batches else parent.cut[0]
+        fields = parent.view, parent.digest, time_ms, compute_flags(parent, time_ms, closing_ms), (tip, *parent.cut[1:])
+        header = replace(BlockHeader(parent.epoch, view, parent.height + 1, *fields), **changes)
+        return FinalizedBlock(header, self.finalize(header), batches)
+
+    def extend(self, *items: bytes) -> FinalizedBlock:
+        """Finalize and execute a block."""
+        parent = self.headers[-1]
+        parent = make_base_header(parent, len(parent.cut)) if parent.is_closing else parent
+        block = self.make_block(parent, *([self.make_batch(parent, items)] if items else []))
+        decryption = self.ledger.begin(block)
+        self.shares[block.header.height] = release_shares(decryption, PEERS)
+        self.ledger.finish(decryption, self.shares[block.header.height])
+        self.headers.append(block.header)
+        return block
+
+    def grow(self, count: int) -> list[FinalizedBlock]:
+        """Add empty blocks."""
+        return [self.extend() for _ in range(count)]
+
+    def make_item(self, *legs: Any, **changes: Any) -> bytes:
+        """Return a signed bundle, by default a transfer by Alice."""
+        return samples.sign_bundle(samples.make_bundle(*legs, chain_id=self.genesis.chain_id, **changes)).item_bytes
+
+    def extend_encrypted(self) -> FinalizedBlock:
+        """Add a block with one encrypted transfer, which uses the height as its channel."""
+        channel, recipients = len(self.headers), get_recipients(self.genesis.committee)
+        outer = make_outer(self.genesis, channel=channel)
+        bundle = encrypt_message(pad(self.make_item(channel=channel)), outer, recipients)
+        return self.extend(samples.sign_bundle(bundle).item_bytes)
+
+    def certify(self, commitment: Commitment, signers: Sequence[int] = PEERS) -> CommitmentCertificate:
+        subject = commitment.epoch, commitment.height, commitment.digest
+        return CommitmentCertificate(*subject, *self.sign_quorum(SignatureKind.COMMITMENT, *subject, signers))
+
+    def certify_height(self, height: int, **changes: Any) -> CommitmentCertificate:
+        """Certify the commitment of a height, to which `changes` apply."""
+        return self.certify(replace(self.ledger.commitments[height], **changes))
+
+    def end_epoch(self, epoch: int, signers: Sequence[int] = PEERS, **changes: Any) -> EpochChange:
+        """Return an epoch change without an L1 certificate. `changes` apply to its commitment."""
+        closing = next(each for each in self.ledger.commitments if each.is_closing and each.epoch == epoch)
+        closing = replace(closing, **changes)
+        return EpochChange(closing, self.certify(closing, signers), self.ledger.get_committee(epoch + 1).validators)
+
+    def make_l1_vote(self, validator: int) -> L1Vote:
+        """Return a vote on the checkpoint of the newest block."""
+        assert self.genesis.l1 is not None
+        closing = self.ledger.commitments[-1]
+        following = self.ledger.get_committee(closing.epoch + 1).validators
+        digest = compute_l1_checkpoint_digest(self.genesis.l1, closing, self.ledger.bridge, following)
+        return L1Vote(closing.epoch, sign_l1_digest(get_l1_key(validator), digest))
+
+    def make_manifest(self, data: bytes, height: int, signers: Sequence[int] = PEERS) -> SnapshotManifest:
+        """Return a manifest whose chain leads to the newest block of the snapshot's epoch."""
+        header = self.headers[height]
+        commitments = tuple(each for each in self.ledger.commitments[height:] if each.epoch == header.epoch)
+        chain = CertifiedChain(commitments, self.certify(commitments[-1], signers))
+        return SnapshotManifest(header, len(data), (hash_tagged(Tag.SNAPSHOT_CHUNK, data),), chain)

@@ -1,0 +1,78 @@
+"""Execute finalized blocks, and read from the result what replication needs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from sequencer_spec.claims import SumNode
+from sequencer_spec.encoding import decode
+from sequencer_spec.execution.commitment import compute_commitment, list_execution_entries
+from sequencer_spec.execution.decryption import Decryption
+from sequencer_spec.execution.security.interpreter import SecuredInterpreter
+from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.item_checks import check_item
+from sequencer_spec.snapshots import Namespace, Snapshot, list_in_tree_order, split_chunks
+from sequencer_spec.types.batch import decode_payload
+from sequencer_spec.types.block import FinalizedBlock
+from sequencer_spec.types.commitment import Commitment
+from sequencer_spec.types.committee import Committee
+from sequencer_spec.types.encryption import ValidatorShares
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.l1 import BridgeState
+from sequencer_spec.types.outcome import OutcomeLeaf
+from sequencer_spec.types.primitives import Digest, Epoch
+
+
+class Ledger:
+    """The state after the executed blocks."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self._state = SecuredInterpreter(genesis)
+        self.commitments: list[Commitment] = [compute_commitment(self._state, genesis.header, ZERO_DIGEST)]
+        self.outcomes: list[list[OutcomeLeaf]] = [[]]
+        self._committees = dict(self._state.epochs.committees)
+
+    def begin(self, block: FinalizedBlock) -> Decryption:
+        """Admit the encrypted bundles of the next block (H6)."""
+        header = self._header = block.header
+        items = [item for batch in block.batches for item in decode_payload(batch.payload)]
+        self._items = [(item, check_item(item, self._state.genesis)) for item in items]
+        position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
+        self._state.begin_block(position)
+        return self._state.admit_encrypted(self._items)
+
+    def finish(self, decryption: Decryption, shares: Sequence[ValidatorShares]) -> Commitment:
+        """Execute the rest of the block that has begun."""
+        self._state.apply_items(self._items, decryption, shares)
+        self._state.end_block()
+        self._committees |= self._state.epochs.committees
+        self.commitments.append(compute_commitment(self._state, self._header, self.commitments[-1].digest))
+        self.outcomes.append(
+            sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in self._state.decisions)
+        )
+        return self.commitments[-1]
+
+    def get_committee(self, epoch: Epoch) -> Committee:
+        return self._committees[epoch]
+
+    @property
+    def inbox(self) -> tuple[int, Digest]:
+        """The number of executed entries, and their hash."""
+        return self._state.inbox.count, self._state.inbox.hash
+
+    @property
+    def bridge(self) -> BridgeState:
+        """What the L1 checkpoint says about the state after a closing block (B1)."""
+        tree: SumNode = decode(bytes(self._state.system_state["ether_claims"]), SumNode)
+        return BridgeState(*tree, *self.inbox)
+
+    def take_snapshot(self) -> Snapshot:
+        """Return the snapshot of a chain that has only embedded rollups and fewer than 1,024 blocks."""
+        states = {0: self._state.system_state, **self._state.states}
+        namespaces = tuple(
+            Namespace(namespace, height, receipts, outbox, split_chunks(list_in_tree_order(states[namespace])))
+            for namespace, height, _, receipts, outbox in list_execution_entries(self._state)
+        )
+        decided = tuple(zip(self.commitments, map(split_chunks, self.outcomes), strict=True))
+        return Snapshot(self.commitments[-1].digest, decided, namespaces, ())

@@ -1,0 +1,128 @@
+"""The snapshot of the state after a block, and its verification (messages.md, "SnapshotManifest"; R2)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Annotated, Any, ClassVar, TypeAlias, TypeVar
+
+from sequencer_spec.encoding import U32, U64, Range, decode, encode, require
+from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.merkle import compute_root
+from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, compute_state_root, get_digit
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.commitment import Commitment, ExecutionEntry
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.primitives import Digest, Height, RollupId, StateKey, StateValue, StoredValue
+
+CHUNK_LENGTH = 4_096
+Entries: TypeAlias = tuple[Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, CHUNK_LENGTH)], ...]
+"""The entries of a state, in chunks."""
+_T = TypeVar("_T")
+
+
+def split_chunks(values: Sequence[_T]) -> tuple[tuple[_T, ...], ...]:
+    """Return the chunks of a list."""
+    return tuple(tuple(values[start : start + CHUNK_LENGTH]) for start in range(0, len(values), CHUNK_LENGTH))
+
+
+def join_chunks(chunks: Iterable[Iterable[_T]]) -> list[_T]:
+    """Reverse `split_chunks`."""
+    return [value for chunk in chunks for value in chunk]
+
+
+def list_in_tree_order(state: Mapping[str, StateValue], depth: int = 0) -> list[tuple[str, StateValue]]:
+    """Return the entries bucket by bucket, from the left of the state tree to its right."""
+    if len(state) <= MAX_BUCKET_ENTRIES:
+        return sorted(state.items())
+    digits = {key: get_digit(key, depth) for key in state}
+    children = ({key: state[key] for key in state if digits[key] == digit} for digit in range(16))
+    return join_chunks(list_in_tree_order(child, depth + 1) for child in children)
+
+
+@dataclass(frozen=True)
+class Namespace:
+    """The fields of an element under the exec root, with the state in place of its root unless it is external."""
+
+    namespace: RollupId
+    resolved_height: Height
+    receipt_root: Digest
+    outbox_root: Digest
+    state: Entries | Digest
+
+    @property
+    def entry(self) -> ExecutionEntry:
+        root = self.state if isinstance(self.state, bytes) else compute_state_root(dict(join_chunks(self.state)))
+        return ExecutionEntry(self.namespace, self.resolved_height, root, self.receipt_root, self.outbox_root)
+
+
+@dataclass(frozen=True)
+class PendingRecord:
+    """An unresolved bundle or delivery (objects.md, "Pending root")."""
+
+    bundle: Bundle | None
+    message: CrossRollupMessage | None
+    height: Height
+    index: U32
+    time_ms: U64
+    deadline: Height
+    status: Status
+    participants: tuple[Any, ...]
+
+    @property
+    def leaf(self) -> tuple[Digest, Height, Digest]:
+        """The element under the pending root."""
+        item = self.bundle or self.message
+        assert item is not None
+        fields = (self.height, self.index, self.time_ms, self.deadline, self.status, self.participants)
+        digest = hash_tagged(Tag.PENDING, encode((self.message or item.id, *fields)))
+        return item.id, self.deadline if self.status is Status.PENDING else 0, digest
+
+    def validate(self) -> None:
+        require((self.bundle is None) != (self.message is None), "a record has either a bundle or a message")
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """What a node needs to continue after a block."""
+
+    KIND: ClassVar = "ssq-snapshot-3"
+    commitment_digest: Digest
+    decided: Annotated[tuple[tuple[Commitment, tuple[tuple[Any, ...], ...]], ...], Range(1, 1_024)]
+    """The recent commitments, each with the chunks of its outcome leaves (A16)."""
+    namespaces: tuple[Namespace, ...]
+    pending: tuple[tuple[PendingRecord, ...], ...]
+    external_states: Annotated[tuple[Any, ...], Range(0, 0)] = ()
+
+    @property
+    def states(self) -> dict[RollupId, dict[str, StateValue]]:
+        """The system state and those of the embedded rollups."""
+        return {
+            each.namespace: dict(join_chunks(each.state)) for each in self.namespaces if isinstance(each.state, tuple)
+        }
+
+    @property
+    def exec_root(self) -> Digest:
+        return compute_root([encode(each.entry) for each in self.namespaces])
+
+    @property
+    def pending_root(self) -> Digest:
+        return compute_root([encode(leaf) for leaf in sorted(each.leaf for each in join_chunks(self.pending))])
+
+
+def verify_snapshot(data: bytes, certified: Commitment) -> Snapshot:
+    """Return the snapshot, or raise `InvalidError` unless it hashes to the roots of the commitment (R2)."""
+    snapshot: Snapshot = decode(data, Snapshot)
+    require(snapshot.commitment_digest == certified.digest, "the snapshot names another commitment")
+    require(snapshot.decided[-1][0] == certified, "the commitments end with another one")
+    for (parent, _), (child, _) in pairwise(snapshot.decided):
+        require(child.parent == parent.digest, "the commitments are not a chain")
+    for commitment, outcomes in snapshot.decided:
+        require(compute_root([*map(encode, join_chunks(outcomes))]) == commitment.outcome_root, "wrong outcomes")
+    for state in (each.state for each in snapshot.namespaces if isinstance(each.state, tuple)):
+        require(join_chunks(state) == list_in_tree_order(dict(join_chunks(state))), "a state is not in tree order")
+    require(snapshot.exec_root == certified.exec_root, "wrong states")
+    require(snapshot.pending_root == certified.pending_root, "wrong pending items")
+    return snapshot
