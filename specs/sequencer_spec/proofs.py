@@ -12,8 +12,8 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.claims import ETHER, ClaimKind, ClaimProof, compute_claim_id, encode_asset_entry
 from sequencer_spec.encoding import MAX_ARRAY_LENGTH, U64, InvalidError, Range, decode, encode, is_ascending, require
+from sequencer_spec.evm_blocks import Header, compute_trie_root
 from sequencer_spec.evm_calls import encode_system_transaction
-from sequencer_spec.evm_execution import Header, compute_trie_root
 from sequencer_spec.execution.claims import compute_supplies
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.item_checks import RejectedError, check_certificate

@@ -17,7 +17,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin import amm, conditions, context
 from sequencer.vm.evaluation import Evaluation
-from sequencer_spec.execution import interpreter
+from sequencer_spec.execution import dependencies
 from tests.support.core.execution import GENESIS, EngineHarness
 from tests.support.core.random_log import check_log, make_log
 
@@ -115,11 +115,11 @@ def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
 
 
 def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert decisions.DEPENDENCY_OUTCOMES == interpreter.LOOK_BACK_OUTCOMES
+    assert decisions.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
     monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)
     with pytest.raises(AssertionError):
         check_logs(CONTROL_SEEDS)
-    monkeypatch.setattr(interpreter, "LOOK_BACK_OUTCOMES", 3)
+    monkeypatch.setattr(dependencies, "LOOK_BACK_OUTCOMES", 3)
     check_logs(CONTROL_SEEDS)
 
 

@@ -46,7 +46,7 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.validity.allocation import RHO
-from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
+from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 L1_CONFIG = L1Config(1, b"\xc0" * 20)
 BLOCK_US = 1_500 * MILLISECOND

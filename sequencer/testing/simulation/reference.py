@@ -2,8 +2,8 @@
 
 The two implementations share no types, so objects cross as their encodings. The specification takes over the results of
 the node's stateless checks, because simulations use a cheaper signature scheme. Conformance vectors test those checks.
-It also has to be given the replay of a challenged EVM step, for which it has no engine. It still runs such steps
-itself on the true state.
+It has no EVM, so it is given the results of the simulation's programs, and the replay of a challenged EVM step. It
+still runs such steps itself on the true state.
 """
 
 from __future__ import annotations
@@ -31,10 +31,12 @@ from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer_spec.encoding import decode
 from sequencer_spec.encoding import encode as encode_spec_object
 from sequencer_spec.ethereum import EvmTerms, decode_transaction
+from sequencer_spec.execution.block import apply_block
 from sequencer_spec.execution.commitment import compute_commitment
-from sequencer_spec.execution.legs import RollupTable
-from sequencer_spec.execution.security.interpreter import SecuredInterpreter
+from sequencer_spec.execution.genesis import make_genesis_state
+from sequencer_spec.execution.state import ChainState, Environment
 from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.types import (
     attestation,
     block,
@@ -98,8 +100,8 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
     return delivery
 
 
-class ReferenceInterpreter(SecuredInterpreter):
-    """The specification's interpreter, which executes every rollup, including the external ones."""
+class ReferenceInterpreter(ChainState):
+    """The specification's state, which includes that of the external rollups."""
 
     def __init__(
         self,
@@ -108,28 +110,22 @@ class ReferenceInterpreter(SecuredInterpreter):
         replay_evm_step: Replay | None = None,
     ) -> None:
         """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""
-        self._replay_evm_step = replay_evm_step
-        super().__init__(translate(network, genesis.Genesis))
-        self._check_plaintext = check_plaintext
+
+        def check(data: bytes, encrypted: bundle.Bundle, _: genesis.Genesis) -> item.CheckedItem:
+            assert check_plaintext is not None
+            return _translate_item(check_plaintext(data, translate_back(encrypted, Bundle)))
+
+        def replay(rollup: RollupId, root: Digest, witness: Sequence[bytes], step: steps.Step) -> Any:
+            assert replay_evm_step is not None
+            result = replay_evm_step(self.network, rollup, root, witness, translate_back(step, Step))
+            return None if result is None else translate(result, steps.StepResult)
+
+        environment = Environment(run_program, replay if replay_evm_step else None, plugins={PLUGIN_VM: "amm"})
+        if check_plaintext is not None:
+            environment = replace(environment, check_plaintext=check)
+        super().__init__(**vars(make_genesis_state(translate(network, genesis.Genesis), environment)))
         self.network = network
         """The node's genesis with the directory that the specification has computed for the next block."""
-
-    def check_plaintext(self, data: bytes, encrypted: bundle.Bundle) -> item.CheckedItem:
-        if self._check_plaintext is None:
-            return super().check_plaintext(data, encrypted)
-        return _translate_item(self._check_plaintext(data, translate_back(encrypted, Bundle)))
-
-    def make_rollup_table(self) -> RollupTable:
-        table = super().make_rollup_table()
-        return replace(table, vms={rollup: vm.replace(PLUGIN_VM, "amm") for rollup, vm in table.vms.items()})
-
-    def replay_step(
-        self, rollup: RollupId, root: Digest, witness: Sequence[bytes], step: steps.Step
-    ) -> steps.StepResult | None:
-        if rollup not in self.external_evms or self._replay_evm_step is None:
-            return super().replay_step(rollup, root, witness, step)
-        result = self._replay_evm_step(self.network, rollup, root, witness, translate_back(step, Step))
-        return None if result is None else translate(result, steps.StepResult)
 
     def apply(
         self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()
@@ -137,8 +133,8 @@ class ReferenceInterpreter(SecuredInterpreter):
         """Apply a block and return each item's result."""
         self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
         position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
-        results = self.apply_block(
-            position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
+        results = apply_block(
+            self, position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
         )
         if self.directory.digest != self.network.directory_digest:
             self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))

@@ -1,6 +1,23 @@
-"""The executable form of atomicity.md, for the built-in VMs.
+"""The state machine that executes the ordered log.
 
-Start with `interpreter`, which gives every item of the log its outcome. `commitment` computes the roots that result
-from a block, and `executor` adds what only the executors of an external rollup know. `ethereum` and
-`security` extend the interpreter. The code uses plain dicts and linear scans where a node needs journals and indexes.
+`state.ChainState` is the whole state, `genesis.make_genesis_state` creates it, and `block.apply_block` is the
+transition. Every other function applies one rule, which its docstring names. A function whose name starts with `check`
+changes nothing, and returns a reason code or an empty string. The code uses plain dicts and linear scans where a node
+needs journals and indexes.
+
+| Document | Modules, in the order of its rules |
+|---|---|
+| atomicity.md, admission | `admission` (A3, A6, A26), `limits` (A3) |
+| atomicity.md, execution | `access` (A7), `commit_rule`, `verdicts`, `legs` and `decisions` (A8), |
+| | `entry` and `certificates` (A9), `commitment` (A11), `executor` (A12), `dependencies` (A16) |
+| atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `messages` (A19), |
+| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm` |
+| evm.md, wrappers.md | The package `evm` |
+| security.md, validity.md | The package `security` |
+| encryption.md | `decryption` |
+| epochs.md, staking.md | `epochs`, `staking`, `election`, `service` |
+| settlement.md, solvency.md | `inbox`, `deliveries`, `claims` |
+| directory.md | `directory` |
+
+atomicity.md defines the terms. In addition, an item's *parents* on a rollup are its direct ancestors there.
 """

@@ -1,4 +1,4 @@
-"""Compute the commitment of a block from the interpreter's state (objects.md, "Commitments")."""
+"""Compute the commitment of a block from the state after it (objects.md, "Commitments")."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.ethereum import EthereumInterpreter
 from sequencer_spec.execution.messages import EMPTY_ROOT, compute_outbox_root
+from sequencer_spec.execution.state import ChainState
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import compute_state_root
@@ -18,69 +18,69 @@ from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 
 
-def compute_commitment(interpreter: EthereumInterpreter, header: BlockHeader, parent: Digest) -> Commitment:
-    """Return the commitment of the block that the interpreter has just applied, given the previous one's digest."""
-    outcomes = sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in interpreter.decisions)
+def compute_commitment(state: ChainState, header: BlockHeader, parent: Digest) -> Commitment:
+    """Return the commitment of the block that has just been applied, given the previous one's digest."""
+    outcomes = sorted(OutcomeLeaf(each.item_id, each.status, each.reason) for each in state.decisions)
     return Commitment(
-        chain_id=interpreter.genesis.chain_id,
+        chain_id=state.genesis.chain_id,
         epoch=header.epoch,
         height=header.height,
         block_digest=header.digest,
         time_ms=header.time_ms,
         parent=parent,
-        validators_hash=interpreter.epochs.committees[header.epoch].digest,
-        batch_root=compute_batch_root(list_leaves(interpreter.items)),
-        pending_root=compute_pending_root(interpreter),
+        validators_hash=state.epochs.committees[header.epoch].digest,
+        batch_root=compute_batch_root(list_leaves(state.items)),
+        pending_root=compute_pending_root(state),
         outcome_root=compute_root([encode(leaf) for leaf in outcomes]),
-        exec_root=compute_root([encode(entry) for entry in list_execution_entries(interpreter)]),
-        next_validators_hash=interpreter.epochs.committees[header.epoch + 1].digest,
-        claims_root=interpreter.claims_root,
+        exec_root=compute_root([encode(entry) for entry in list_execution_entries(state)]),
+        next_validators_hash=state.epochs.committees[header.epoch + 1].digest,
+        claims_root=state.claims_root,
     )
 
 
-def list_execution_entries(interpreter: EthereumInterpreter) -> list[ExecutionEntry]:
+def list_execution_entries(state: ChainState) -> list[ExecutionEntry]:
     """Return the elements under the exec root. Those of external rollups are the last certified ones (A11)."""
-    entries = [compute_execution_entry(interpreter, SYSTEM_NAMESPACE)]
-    for rollup in interpreter.genesis.rollups:
+    entries = [compute_execution_entry(state, SYSTEM_NAMESPACE)]
+    for rollup in state.genesis.rollups:
         if not rollup.executors:
-            entries.append(compute_execution_entry(interpreter, rollup.id))
-        elif (certified := interpreter.roots.get(rollup.id)) is not None:
+            entries.append(compute_execution_entry(state, rollup.id))
+        elif (certified := state.roots.get(rollup.id)) is not None:
             roots = (certified.state_root, certified.receipt_root, certified.outbox_root)
             entries.append(ExecutionEntry(rollup.id, certified.resolved_height, *roots))
         else:
-            state = dict(interpreter.external_evms.get(rollup.id, rollup).state)
-            entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(state), EMPTY_ROOT, EMPTY_ROOT))
+            initial = dict(state.external_evms.get(rollup.id, rollup).state)
+            entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(initial), EMPTY_ROOT, EMPTY_ROOT))
     return entries
 
 
-def compute_execution_entry(interpreter: EthereumInterpreter, namespace: RollupId) -> ExecutionEntry:
+def compute_execution_entry(state: ChainState, namespace: RollupId) -> ExecutionEntry:
     """Return the roots of a namespace as a node that executes it computes them."""
-    state = interpreter.system_state if namespace == SYSTEM_NAMESPACE else interpreter.get_state(namespace, None)
+    values = state.system_state if namespace == SYSTEM_NAMESPACE else state.get_state(namespace, None)
     receipts = []
-    for entry in interpreter.decided:
+    for entry in state.decided:
         exports = entry.exports | entry.local_exports if entry.status is Status.COMMIT else {}
         for index, leg in enumerate(entry.bundle.legs if entry.bundle else ()):
             if leg.rollup == namespace:
                 receipts.append(encode((entry.item_id, index, entry.status, sorted(exports.get(index, {}).items()))))
-    sealed = interpreter.sealed.get(namespace)  # A33
+    sealed = state.sealed.get(namespace)  # A33
     roots = (
-        compute_state_root(state),
+        compute_state_root(values),
         sealed.header.hash if sealed else compute_root(receipts),
-        EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else compute_outbox_root(state),
+        EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else compute_outbox_root(values),
     )
-    return ExecutionEntry(namespace, interpreter.get_resolved_height(namespace), *roots)
+    return ExecutionEntry(namespace, state.get_resolved_height(namespace), *roots)
 
 
-def list_unresolved(interpreter: EthereumInterpreter) -> list[LogEntry]:
+def list_unresolved(state: ChainState) -> list[LogEntry]:
     """Return the undecided items and the aborted ones that have an unresolved ancestor, in log order."""
-    return [entry for entry in interpreter.entries if not entry.is_fully_resolved]
+    return [entry for entry in state.entries if not entry.is_fully_resolved]
 
 
-def compute_pending_root(interpreter: EthereumInterpreter) -> Digest:
+def compute_pending_root(state: ChainState) -> Digest:
     """Return the root over the records of the unresolved items."""
     leaves = []
-    for entry in list_unresolved(interpreter):
-        participants = [_make_participant(entry, rollup, interpreter.rollups.external) for rollup in entry.rollups]
+    for entry in list_unresolved(state):
+        participants = [_make_participant(entry, rollup, state.rollups.external) for rollup in entry.rollups]
         position = (entry.block.height, entry.index, entry.block.time_ms)
         record = (entry.message or entry.item_id, *position, entry.deadline, entry.status, participants)
         deadline = entry.deadline if entry.is_undecided else 0

@@ -23,7 +23,7 @@ FUNDED_WEI = 10**27
 
 
 class Directory:
-    """All rollups, whether or not they have started. The interpreter runs an operation on a copy."""
+    """All rollups, whether or not they have started. A system item runs its operation on a copy."""
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -72,7 +72,7 @@ class Directory:
         require(all(each.name != request.name for each in known), "NAME_TAKEN")
         require(sum(self._genesis.state_quotas.values()) + quotas <= MAX_STATE_BYTES, "QUOTA_FULL")
         digest = hash_tagged(Tag.ROLLUP_CHAIN_ID, self._genesis.chain_id + rollup_id.to_bytes(4) + payer)
-        chain_id = (2**32 + int.from_bytes(digest) % (2**52 - 20 - 2**32)) * request.is_ethereum
+        chain_id = 2**32 + int.from_bytes(digest) % (2**52 - 2**32 - 20) if request.is_ethereum else 0
         require(not chain_id or all(each.chain_id != chain_id for each in known), "CHAIN_ID_TAKEN")
         balances[payer] = balances.get(payer, 0) - deposit
         seats = (GenesisExecutor(f"{request.name[:30]}-{i:x}", NO_KEY, each) for i, each in enumerate(request.seats))
@@ -119,7 +119,8 @@ class Directory:
                 self.rollups[key] = replace(self.rollups[key], first_height=first_height)
                 self.entries[f"rollup/{key}/start"] = first_height
                 started.add(key)
-            self.in_force += [self.rollups[key]] * (key in started)
+            if key in started:
+                self.in_force.append(self.rollups[key])
         self.next_keys = {}
         self.entries["directory"] = hash_tagged(Tag.DIRECTORY, encode(self.in_force))
         amended = replace(self._genesis, rollups=tuple(map(self._add_state, self.in_force)))

@@ -126,6 +126,21 @@ class LogEntry:
         """Whether the item is a bundle that waits for the verdict of an external rollup (A21)."""
         return self.bundle is not None and self.bundle.decide_within > 0
 
+    @property
+    def is_joint(self) -> bool:
+        """Whether the item is a bundle that touches an external rollup and at least one other (A3)."""
+        return self.needs_executors and len(self.access) > 1
+
+    @property
+    def is_contended(self) -> bool:
+        """Whether the item had an ancestor or an undecided dep at its position (A26)."""
+        return len(self.pending_deps) > 0 or any(self.parents.values())
+
+    @property
+    def would_wait(self) -> bool:
+        """Whether the item needs executors, is mixed or is contended (A3)."""
+        return self.needs_executors or len(self.evm_rollups) > 0 or self.is_contended
+
     def limit_deadline(self, height: Height) -> None:
         """Make an undecided item time out at the end of `height` at the latest (A25)."""
         if self.is_undecided:

@@ -5,41 +5,41 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from sequencer_spec.execution.commitment import compute_execution_entry
-from sequencer_spec.execution.ethereum import EthereumInterpreter
+from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, RootAttestation
 from sequencer_spec.types.primitives import Height, RollupId
 
 AUDITED_HEIGHTS = 1_024
 
 
-def make_root_attestation(interpreter: EthereumInterpreter, rollup: RollupId) -> RootAttestation:
+def make_root_attestation(state: ChainState, rollup: RollupId) -> RootAttestation:
     """Return the roots that a correct executor signs after the latest block (A11)."""
-    _, resolved_height, state_root, receipt_root, outbox_root = compute_execution_entry(interpreter, rollup)
-    return RootAttestation(rollup, interpreter.height, resolved_height, state_root, receipt_root, outbox_root)
+    _, resolved_height, state_root, receipt_root, outbox_root = compute_execution_entry(state, rollup)
+    return RootAttestation(rollup, state.height, resolved_height, state_root, receipt_root, outbox_root)
 
 
 class Executor:
-    """Compares the certificates of one rollup with the interpreter's own results."""
+    """Compares the certificates of one rollup with the results of executing it."""
 
-    def __init__(self, interpreter: EthereumInterpreter, rollup: RollupId) -> None:
+    def __init__(self, state: ChainState, rollup: RollupId) -> None:
         self.disputes: list[ExecutorCertificate] = []
-        self._interpreter = interpreter
+        self._state = state
         self._rollup = rollup
         self._roots: dict[Height, RootAttestation] = {}
         self._admitted: dict[Attestation, ExecutorCertificate] = {}
 
     def audit_block(self, admitted: Iterable[ExecutorCertificate]) -> None:
         """Dispute what the latest block has shown to be false, given the certificates that it admitted."""
-        interpreter, rollup = self._interpreter, self._rollup
+        state, rollup = self._state, self._rollup
         for certificate in admitted:
             attestation = certificate.attestation
             self._admitted[attestation] = certificate
             own = self._roots.get(attestation.height) if isinstance(attestation, RootAttestation) else None
             if attestation.rollup == rollup and own not in (None, attestation):
                 self.disputes.append(certificate)
-        for entry in interpreter.decided:
-            if (entry.item_id, rollup) in interpreter.false_verdicts:
+        for entry in state.decided:
+            if (entry.item_id, rollup) in state.false_verdicts:
                 self.disputes.append(self._admitted[entry.certificates[rollup, entry.compute_assumption(rollup)]])
-        if rollup not in interpreter.frozen:
-            self._roots[interpreter.height] = make_root_attestation(interpreter, rollup)
-        self._roots.pop(interpreter.height - AUDITED_HEIGHTS, None)
+        if rollup not in state.frozen:
+            self._roots[state.height] = make_root_attestation(state, rollup)
+        self._roots.pop(state.height - AUDITED_HEIGHTS, None)

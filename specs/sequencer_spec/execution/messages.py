@@ -54,7 +54,7 @@ class MessageTracker:
     def check_capacity(self, bundle: Bundle, is_waiting: bool) -> str:
         """Check that the outboxes can take the bundle's messages. A bundle that must wait has to leave 1/4 free."""
         sends = count_sends(bundle, self.rollups.secured)
-        limit = MAX_IN_FLIGHT - MAX_IN_FLIGHT // 4 * is_waiting
+        limit = MAX_IN_FLIGHT * 3 // 4 if is_waiting else MAX_IN_FLIGHT
         full = any(self.in_flight[rollup] + count > limit for rollup, count in sends.items())
         return "OUTBOX_FULL" if full else ""
 

@@ -1,6 +1,6 @@
 """Stakes, registrations, elections, slashing and unbonding (staking.md, K1-K5).
 
-An operation that raises `Revert` may leave the objects half changed, so the interpreter runs it on copies.
+An operation that raises `Revert` may leave the objects half changed, so a system item runs it on copies.
 """
 
 from __future__ import annotations

@@ -1,37 +1,94 @@
-"""The admission of a certified verdict (A9)."""
+"""The verdict of each rollup on a bundle (A8, A9, A12, A15)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.legs import get_inputs
-from sequencer_spec.types.attestation import VerdictAttestation
+from sequencer_spec.execution.evm.wrappers import run_external_wrapper
+from sequencer_spec.execution.legs import LegsResult, find_writes, get_inputs, get_outputs, run_legs
+from sequencer_spec.execution.security.execution import make_step, run_whole_step
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.vm import State
+from sequencer_spec.types.attestation import Verdict, VerdictAttestation
 from sequencer_spec.types.bundle import Bundle
-
-MAX_ASSUMPTIONS = 8
-
-
-def check_verdict(attestation: VerdictAttestation, undecided: Iterable[LogEntry]) -> str:
-    """Return why a certificate of the verdict is inadmissible, or an empty string."""
-    entry, rollup = (
-        next((each for each in undecided if each.item_id == attestation.bundle_id), None),
-        attestation.rollup,
-    )
-    if entry is None or entry.bundle is None or not entry.needs_executors or rollup not in entry.access:
-        return "STALE"
-    if not are_outputs_referenced(attestation, entry.bundle):
-        return "STALE"
-    if (rollup, attestation.assumption) in entry.certificates:
-        return "DUPLICATE"
-    if rollup in entry.ready:
-        return "" if attestation.assumption == entry.compute_assumption(rollup) else "STALE"
-    return "PENDING_FULL" if sum(other == rollup for other, _ in entry.certificates) >= MAX_ASSUMPTIONS else ""
+from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.primitives import RollupId
 
 
-def are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
-    """Return whether every output in the verdict is referenced by a leg on another rollup."""
-    others = [rollup for rollup in bundle.rollups if rollup != attestation.rollup]
-    read = [found for rollup in others for found in get_inputs(bundle, rollup)]
-    stated = [(leg, name) for leg, name, _ in attestation.outputs]
-    return all(each in read and bundle.legs[each[0]].rollup == attestation.rollup for each in stated)
+def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
+    """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A15)."""
+    rollups = [rollup for rollup in entry.rollups if entry.has_resolved_parents(rollup)]
+    if entry.bundle is None or (entry.rollups[0] in state.rollups.external and not entry.needs_executors):
+        # A delivery, a plain wrapper and an escape wait only for their ancestors (A19, A36, W3).
+        entry.verdicts = dict.fromkeys(rollups, "")
+        return
+    known = None
+    while known != (len(entry.verdicts), len(entry.exports)):
+        known = len(entry.verdicts), len(entry.exports)
+        for rollup in rollups:
+            if rollup in entry.verdicts or rollup in entry.evm_rollups:
+                continue
+            if rollup in state.rollups.external:
+                collect_external_verdict(state, entry, entry.bundle, rollup)
+            else:
+                collect_embedded_verdict(state, entry, entry.bundle, rollup)
+
+
+def collect_embedded_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
+    """Give NO as soon as a leg fails, and YES once all have run (A8)."""
+    run = run_on_rollup(state, entry, bundle, rollup)
+    entry.exports.update(run.exports)
+    if run.rejection or run.is_complete:
+        entry.verdicts[rollup] = run.rejection
+        entry.embedded_writes[rollup] = run.writes
+
+
+def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> None:
+    """Take the verdict of the certificate that carries the final assumption (A9)."""
+    if any(leg not in entry.exports for leg, _ in get_inputs(bundle, rollup)):
+        return
+    entry.ready.setdefault(rollup, state.height)
+    entry.ready_ms.setdefault(rollup, state.block.time_ms)
+    attestation = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
+    if attestation is None:
+        return
+    entry.verdicts[rollup] = attestation.reason
+    if attestation.verdict is Verdict.YES:
+        for index, leg in enumerate(bundle.legs):
+            if leg.rollup == rollup:
+                entry.exports[index] = {name: amount for at, name, amount in attestation.outputs if at == index}
+    audit_verdict(state, entry, bundle, attestation)
+
+
+def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> LegsResult:
+    """Run the bundle's legs on one rollup against the resolved state at its position (A8, A47, W2)."""
+    before = state.get_state(rollup, entry)
+    if rollup in state.secured:
+        step = run_whole_step(state, rollup, before, make_step(entry, rollup))
+        return LegsResult(before, rejection=step.reason, is_complete=not step.reason, writes=step.writes)
+    if rollup in state.external_evms:
+        after, receipts = run_external_wrapper(state, bundle, rollup, before, entry.block.time_ms)
+        if isinstance(receipts, str):
+            return LegsResult(before, rejection=receipts)
+        return LegsResult(after, is_complete=True, writes=find_writes(before, after))
+    if state.rollups.vms[rollup] == CLIENT_VM:  # Only its execution client has its Ethereum state.
+        return LegsResult(before, is_complete=True)
+    foreign = {index: outputs for index, outputs in entry.exports.items() if bundle.legs[index].rollup != rollup}
+    return run_legs(bundle, rollup, before, foreign, state.rollups, entry.block)
+
+
+def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: VerdictAttestation) -> None:
+    """Record a certified verdict that differs from the result of running the legs (A12)."""
+    rollup = attestation.rollup
+    run = run_on_rollup(state, entry, bundle, rollup)
+    outputs = () if run.rejection else get_outputs(bundle, rollup, run.exports)
+    if rollup not in state.frozen and (attestation.reason, attestation.outputs) != (run.rejection, outputs):
+        state.false_verdicts.append((entry.item_id, rollup))
+
+
+def run_certified_legs(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> State:
+    """Return a committed bundle's writes on an external rollup, which freezes if its YES was false (A12)."""
+    run = run_on_rollup(state, entry, bundle, rollup)
+    entry.local_exports.update(run.exports)
+    if not run.is_complete or get_outputs(bundle, rollup, run.exports) != get_outputs(bundle, rollup, entry.exports):
+        state.frozen.setdefault(rollup, entry.item_id)
+    return run.writes

@@ -50,6 +50,15 @@ class BlockPosition(NamedTuple):
     """The views between the two were skipped (K5)."""
 
 
+def write_all(state: State, writes: Mapping[str, StateValue]) -> None:
+    """Apply writes in place. A zero or empty value deletes the key."""
+    for key, value in writes.items():
+        if value:
+            state[key] = value
+        else:
+            state.pop(key, None)
+
+
 class Revert(Exception):
     """A condition or operation failed. The message is the revert code."""
 

@@ -16,23 +16,22 @@ from sequencer_spec.ethereum import (
     EvmTerms,
     Transaction,
 )
+from sequencer_spec.evm_blocks import SealedBlock
 from sequencer_spec.evm_calls import CALLS_ADDRESS, compute_alias
-from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Account, EvmNetwork, EvmRollup, Origin, SealedBlock
-from sequencer_spec.evm_programs import PROGRAMS, ProgramRollup, encode_crossing
-from sequencer_spec.execution.decryption import is_encrypted
+from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET
+from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, Account, EvmRollup
 from sequencer_spec.execution.fees import measure
 from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares, record_shares, release_shares
+from sequencer_spec.generators.evm_programs import PROGRAMS, encode_crossing
+from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import authorize, fill, make_delegation, make_transaction, to_wire
-from sequencer_spec.item_checks import check_item, check_plaintext
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.encryption import compute_plaintext_marker
 from sequencer_spec.types.genesis import EVM_VM, Genesis
-from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS, InboxBody, ListedEntry
-from sequencer_spec.types.item import CertifiedSegment, CheckedItem, EvmBundle
-from sequencer_spec.types.outcome import Rejection, Status
+from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS, InboxBody
 from sequencer_spec.types.parameters import Parameters
 
 ETHER = 10**18
@@ -44,37 +43,20 @@ ACCOUNT_BYTES = 146
 
 
 def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -> Json:
-    genesis = samples.read_genesis(given)
-    network, reports = EvmNetwork(genesis, ProgramRollup), []
-    for height, block in enumerate(given["blocks"], 1):
-        time_ms, outcomes = int(block["time_ms"]), []
-        items = [check_item(from_hex(item), genesis) for item in block["items"]]
-        decryption = network.admit_encrypted(items, height, time_ms)
-        shares = get_source(block)(decryption)
-        for encrypted, _, plaintext in decryption.decrypt(shares, partial(check_plaintext, genesis=genesis)):
-            outcomes += _execute(network, plaintext, time_ms, Origin.DECRYPTED)
-            encrypted.record_plaintext(outcomes[-1][1] if outcomes[-1][0] is Status.INADMISSIBLE else "")
-        concluded = ((each.status, each.reason) for each in decryption.bundles)
-        for item in items:
-            outcomes += [next(concluded)] if is_encrypted(item) else _execute(network, item, time_ms)
-        results = [{"status": status.name, "reason": reason} for status, reason in outcomes]
-        sealed = [_describe_block(key, network.rollups[key], each) for key, each in network.end_block(time_ms).items()]
-        system = {key: str(value) for key, value in (network.system | network.quotas.entries).items()}
-        reports.append({"results": results, "system": system, "sealed": sealed})
+    chain, reports = Chain(samples.read_genesis(given)), []
+    state = chain.state
+    keys = [f"gas/{budget}/{name}" for budget in (ENCRYPTED_BUDGET, *state.evms) for name in ("debt", "time")]
+    for block in given["blocks"]:
+        items, interval_ms = [from_hex(item) for item in block["items"]], int(block["time_ms"]) - chain.header.time_ms
+        results, system = chain.execute(items, get_source(block), interval_ms=interval_ms), state.system_state
+        reports.append(
+            {
+                "results": [{"status": each.status.name, "reason": each.reason} for each in results],
+                "system": {key: str(system.get(key, 0)) for key in (*keys, *state.quotas.entries)},
+                "sealed": [_describe_block(key, state.evms[key], each) for key, each in state.sealed.items()],
+            }
+        )
     return {"blocks": reports}
-
-
-def _execute(
-    network: EvmNetwork, item: CheckedItem, time_ms: int, origin: Origin = Origin.ORDERED
-) -> list[tuple[Status, str]]:
-    if isinstance(item, CertifiedSegment):
-        return [(Status.COMMIT, ""), *(_execute(network, each, time_ms, Origin.FORCED)[0] for _, each in item.items)]
-    if isinstance(item, Rejection):
-        return [(Status.INADMISSIBLE, item.reason.value)]
-    if isinstance(item, ListedEntry):
-        return [network.deposit(item)]
-    assert isinstance(item, EvmBundle)
-    return [network.execute(item, time_ms, origin)]
 
 
 def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:

@@ -10,8 +10,8 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import decode, encode, to_array
 from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.evm_blocks import Header, compute_trie_root
 from sequencer_spec.evm_calls import encode_system_transaction
-from sequencer_spec.evm_execution import Header, compute_trie_root
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows

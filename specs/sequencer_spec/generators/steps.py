@@ -7,9 +7,8 @@ from itertools import count, islice
 from typing import Any
 
 from sequencer_spec.encoding import U64_MAX, decode, encode
-from sequencer_spec.evm_execution import Account, EvmRollup
-from sequencer_spec.evm_programs import MARKER_CONTRACT
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
 from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.execution.security.evm_steps import run_evm_step
 from sequencer_spec.execution.security.steps import StepRun, run_step
@@ -17,6 +16,7 @@ from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, run_program
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import leg, op, ref
 from sequencer_spec.generators.execution.security import make_secured_genesis
@@ -39,7 +39,7 @@ _STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{ind
 
 def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis) -> StepRun:
     if genesis.get_rollup(rollup).vm == EVM_VM:
-        return run_evm_step(tree, step, rollup, genesis)
+        return run_evm_step(tree, step, rollup, genesis, run_program)
     return run_step(tree, step, rollup, RollupTable.from_genesis(genesis))
 
 
@@ -238,7 +238,7 @@ def _list_evm_cases() -> Iterator[Case]:
     genesis = make_secured_genesis(has_evm=True, has_l1=True)
     chain_id = genesis.get_rollup(REMOTE).chain_id
     sender, carol = (f"a/{samples.make_transaction(name).sender.hex()}" for name in ("alice", "carol"))
-    state = EvmRollup(genesis.get_rollup(REMOTE), genesis).state | {sender: Account(0, 10**18).to_bytes()}
+    state = make_evm_rollup(genesis.get_rollup(REMOTE), genesis).state | {sender: Account(0, 10**18).to_bytes()}
     state |= {f"a/{index:040x}": Account(0, 1).to_bytes() for index in range(1_000, 1_200)}
 
     def transact(**changes: Any) -> Step:

@@ -41,6 +41,10 @@ class EvmBundle:
     transactions: tuple[Transaction, ...]
     rollups: tuple[RollupId, ...]
 
+    @property
+    def is_plain(self) -> bool:
+        return self.terms.valid_until == 0
+
 
 CheckedEntry: TypeAlias = SignedBundle | EvmBundle | ListedEntry | Rejection
 

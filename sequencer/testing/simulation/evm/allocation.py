@@ -9,7 +9,7 @@ from sequencer.protocol.chain.genesis import EVM_VM, MIN_GAS_PER_SECOND, Genesis
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer_spec.evm_programs import PROGRAMS
+from sequencer_spec.generators.evm_programs import PROGRAMS
 
 USER_KEYS = tuple(sha256(f"evm user {index}".encode()).digest() for index in range(5))
 WRAPPING_KEYS = tuple(sha256(f"evm user of wrappers {index}".encode()).digest() for index in range(2))

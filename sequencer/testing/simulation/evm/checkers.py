@@ -19,7 +19,7 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.evm.allocation import BALANCE, FORCING_KEY, FUNDED_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer_spec.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
+from sequencer_spec.generators.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
 
 _Legs = list[tuple[RollupId, IncludedTransaction]]
 _FORCING_USER = get_address(FORCING_KEY)

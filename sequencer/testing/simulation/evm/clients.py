@@ -36,7 +36,7 @@ from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
-from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
+from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing
 
 STOP_US = 36 * SECOND
 """Users sign nothing after this time, so that even the smallest budget can execute the rest before the run ends."""
@@ -117,7 +117,7 @@ class EvmClients:
 
     def _read_nonce(self, chain: int | None, address: bytes) -> int:
         assert chain is not None
-        return self._reference.evm.rollups_by_chain[chain].get_account(address).nonce
+        return self._reference.get_evm(chain).get_account(address).nonce
 
     def _sign_items(self, user: _User) -> list[_PendingItem]:
         rng = self._rng

@@ -32,7 +32,13 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
 from sequencer.testing.simulation.workload import FOREVER, Workload
 from sequencer_spec import evm_mailbox
-from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, encode_crossing, encode_send, encode_take
+from sequencer_spec.generators.evm_programs import (
+    MARKER_BYTES,
+    MARKER_CONTRACT,
+    encode_crossing,
+    encode_send,
+    encode_take,
+)
 
 CHANNEL = 15
 """No other simulated client uses this channel."""

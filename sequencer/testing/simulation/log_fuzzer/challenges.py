@@ -15,6 +15,7 @@ from sequencer.protocol.state.state_tree import build_tree
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.vms import make_step_vm
 from sequencer.vm.steps import make_witness
+from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
 
 
 def list_open_assertions(reference: ReferenceInterpreter, rollup: RollupId) -> list[Assertion]:
@@ -25,7 +26,7 @@ def list_open_assertions(reference: ReferenceInterpreter, rollup: RollupId) -> l
 
 def find_lie(reference: ReferenceInterpreter, assertion: Assertion) -> int | None:
     """Return the index of the first false result, if there is one."""
-    true = translate_back(reference.make_true_assertion(assertion.rollup, assertion.segment), Assertion)
+    true = translate_back(make_true_assertion(reference, assertion.rollup, assertion.segment), Assertion)
     return next((index for index, result in enumerate(assertion.results) if result != true.results[index]), None)
 
 
@@ -33,7 +34,7 @@ def make_challenge(
     reference: ReferenceInterpreter, assertion: Assertion, index: int, step: Step | None = None
 ) -> Challenge:
     """Return the challenge of one result, with a witness from the true state. `step` replaces the true step."""
-    executed = reference.list_executed(assertion.rollup, assertion.segment)
+    executed = list_executed(reference, assertion.rollup, assertion.segment)
     step = step or translate_back(executed[index].step, Step)
     witness = make_witness(
         make_step_vm(reference.network, assertion.rollup), build_tree(executed[index].before.items()), step

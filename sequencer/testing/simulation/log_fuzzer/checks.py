@@ -136,7 +136,7 @@ class LogChecker:
         """Check that no item is undecided, no fee is held and all markers are correct."""
         reference = self._generator.reference
         require(not reference.undecided, "A8", "items are still undecided at the end")
-        require(reference.held == 0, "A17", "fees are still held at the end")
+        require(reference.accounts.held == 0, "A17", "fees are still held at the end")
         check_markers(self, reference.states, self.lossy_rollups, self.bundles)
 
 

@@ -20,6 +20,7 @@ from sequencer.testing.simulation.log_fuzzer import challenges
 from sequencer.testing.simulation.log_fuzzer.workload import ACCOUNTS, ALPHA, GAMMA, ExternalWorkload
 from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
+from sequencer_spec.execution.security.execution import make_true_assertion
 
 ESCAPE_CHANNEL, SYSTEM_CHANNEL = 2, 3
 """The workload uses only the channels below these."""
@@ -62,7 +63,7 @@ class OptimisticItems:
         random, secured = self._random, self._reference.secured[GAMMA]
         if len(secured.assertions) == secured.closed:
             return
-        true = translate_back(self._reference.make_true_assertion(GAMMA, len(secured.assertions)), Assertion)
+        true = translate_back(make_true_assertion(self._reference, GAMMA, len(secured.assertions)), Assertion)
         assertion = replace(true, start_root=random.randbytes(32) if self._chance(10) else secured.asserted_root)
         if self._chance(25):
             results = list(true.results)

@@ -12,9 +12,8 @@ from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.interpreter import write_all
 from sequencer_spec.execution.legs import get_inputs, get_outputs, run_legs, select_outputs
-from sequencer_spec.execution.vm import Exports, State
+from sequencer_spec.execution.vm import Exports, State, write_all
 from sequencer_spec.types.attestation import compute_assumption
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status

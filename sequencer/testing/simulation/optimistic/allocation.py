@@ -25,7 +25,7 @@ from sequencer.testing.simulation.evm.allocation import BALANCE
 from sequencer.testing.simulation.reference import PLUGIN_VM
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.vms import VMS
-from sequencer_spec.evm_programs import MARKER_CONTRACT, PROGRAMS, WITHDRAWAL_PROGRAM
+from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, WITHDRAWAL_PROGRAM
 
 OPTIMISTIC_ROLLUP: RollupId = 11
 SEATS = ("omega-0", "omega-1", "omega-2")

@@ -28,7 +28,7 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.senders import Draft, Draw, Senders
 from sequencer.testing.simulation.workload import ASSETS, FOREVER
-from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT
+from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
 CHANNEL = 14
 """No other simulated client uses this channel."""

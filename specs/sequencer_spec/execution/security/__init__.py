@@ -1,6 +1,5 @@
-"""The executable form of security.md.
+"""The executable form of security.md and validity.md.
 
-`interpreter` adds secured rollups to the interpreter of atomicity.md. It keeps the segments and assertions of each in a
-`rollup`, and receives challenges through `uploads`. `steps` runs one step on the part of a state in a `witness`.
-`validity` adds the payments and proofs of validity.md.
+The modules are `execution` (W2), `bonds` (W5), `rollup` (W6), `finality` (W7, W11), `uploads` (W8), `steps`,
+`evm_steps` and `witness` (W9), `challenges` (W8, W10, W12, Z6) and `validity` (Z3, Z6, Z8).
 """

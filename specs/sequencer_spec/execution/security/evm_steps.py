@@ -1,25 +1,26 @@
 """Run a deposit or a plain wrapper on an EVM rollup from a witness (W9, W14).
 
-The only code that can run is that of `evm_programs`, and the transaction must neither delegate nor use the mailbox.
+The transaction must neither delegate nor use the mailbox, and must leave no account empty.
 """
 
 from __future__ import annotations
 
-from itertools import count, takewhile
+from itertools import count
 
 import rlp
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import InvalidError
-from sequencer_spec.ethereum import Transaction, is_delegation
-from sequencer_spec.evm_execution import EMPTY_CODE_HASH, Header, Receipt
-from sequencer_spec.evm_programs import MARKER_BYTES, MARKER_CONTRACT, ProgramRollup
+from sequencer_spec.ethereum import Transaction
+from sequencer_spec.evm_blocks import Header, Receipt, decode_header, make_header
 from sequencer_spec.execution.claims import GWEI
+from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, get_gas_parameters, list_head_entries
+from sequencer_spec.execution.evm.transactions import CodeResult, RunCode, can_send, run_transaction
+from sequencer_spec.execution.evm.wrappers import check_wrapped_sender
 from sequencer_spec.execution.security.steps import StepRun, list_logged_exports, make_applied, make_void
 from sequencer_spec.execution.security.witness import LoadError, PartialTree
-from sequencer_spec.execution.vm import State
-from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import RollupId
+from sequencer_spec.types.genesis import Genesis, Rollup
+from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.types.steps import Step
 from sequencer_spec.wrappers import list_transactions
 
@@ -28,15 +29,15 @@ class _MalformedValueError(Exception):
     """The step has read a value that only a false state can hold."""
 
 
-class _PartialRollup(ProgramRollup):
+class _PartialRollup(EvmRollup):
     """A rollup that reads from a partial tree. Its `state` has only the step's writes."""
 
-    def __init__(self, rollup: RollupId, genesis: Genesis, tree: PartialTree) -> None:
-        super().__init__(genesis.get_rollup(rollup), genesis)
-        self.state, self._tree = {}, tree
+    def __init__(self, rollup: Rollup, genesis: Genesis, tree: PartialTree) -> None:
+        super().__init__(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), {})
+        self.tree = tree
 
     def read(self, key: str) -> bytes:
-        if not (value := self.state[key] if key in self.state else self._tree.get(key)):
+        if not (value := self.state[key] if key in self.state else self.tree.get(key)):
             return b""
         if not isinstance(value, bytes) or (key.startswith("a/") and len(value) != 72):
             raise _MalformedValueError
@@ -44,87 +45,77 @@ class _PartialRollup(ProgramRollup):
             raise _MalformedValueError
         return value
 
-    def can_send(self, address: bytes) -> bool:
-        code_hash = self.get_account(address).code_hash
-        return code_hash == EMPTY_CODE_HASH or is_delegation(self.read(f"c/{code_hash.hex()}/0"))
 
-    def open_block(self) -> None:
-        """Read the parent's header, and then its hash."""
-        self.head = _parse_head(self.read("head"))
-        self.gas_limit = self.head.gas_limit
-        self._prev_randao = keccak(self.read(f"h/{self.head.number % 256}"))
-
-    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
-        prefix = f"c/{self.get_account(leg.to).code_hash.hex()}/"
-        list(takewhile(bool, (self.read(f"{prefix}{index}") for index in count())))
-        if leg.to == MARKER_CONTRACT:
-            self.read(f"s/{leg.to.hex()}/{leg.data[:MARKER_BYTES].hex()}")
-        return super().run_code(leg, gas)
-
-    def flush(self) -> None:
-        """Make the step's first update."""
-        self._tree.update(self.state)
-
-    def finish(self, timestamp: int, *receipts: Receipt) -> None:
-        """Seal the block, and make the step's second update."""
-        self.included, self.has_deposits = list(receipts), True
-        block = self.seal(timestamp)
-        assert block is not None
-        header = block.header._replace(state_root=self._tree.root, prev_randao=self._prev_randao)
-        entries: State = {"head": rlp.encode(header), f"h/{header.number % 256}": header.hash}
-        self._tree.update(entries)
-        self.state |= entries
-
-
-def _parse_head(value: bytes) -> Header:
+def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis, run_code: RunCode) -> StepRun:
+    """Run a step and update the tree, or raise `InvalidError` if the tree's witness is invalid (W9)."""
+    evm = _PartialRollup(genesis.get_rollup(rollup), genesis, tree)
     try:
-        fields = zip(rlp.decode(value), Header(), strict=True)
-        head = Header._make(int.from_bytes(field) if type(kind) is int else bytes(field) for field, kind in fields)
-    except (rlp.DecodingError, TypeError, ValueError):
-        raise _MalformedValueError from None
-    if rlp.encode(head) != value or max(head.number, head.timestamp, head.gas_limit) >= 2**63:
-        raise _MalformedValueError
-    return head
-
-
-def run_evm_step(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis) -> StepRun:
-    """Run a step and update the tree, or raise `InvalidError` if the tree's witness is invalid."""
-    chain = _PartialRollup(rollup, genesis, tree)
-    try:
-        receipt = _run(chain, step, genesis)
+        if step.message is not None:
+            _run_deposit(evm, step.message.to[12:], step.message.amount)
+            return make_applied(step, rollup, tree.root, (), evm.state)
+        assert step.bundle is not None
+        (leg,) = list_transactions(step.bundle, genesis)
+        receipt = _run_plain_transaction(evm, leg.transaction, step.time_ms // 1_000, run_code)
     except LoadError:
         return make_void(step, rollup, "WITNESS_LIMIT")
     except _MalformedValueError:
         return make_void(step, rollup, "VM_ERROR")
-    if step.bundle is None:
-        return make_applied(step, rollup, tree.root, (), chain.state)
     if receipt is None:
         return make_void(step, rollup, "INVALID_TRANSACTION")
     try:
         exports = list(list_logged_exports(step.bundle, 0, receipt.logs if genesis.l1 else ()))
     except InvalidError:
         return make_void(step, rollup, "VM_ERROR")
-    return make_applied(step, rollup, tree.root, exports, chain.state)
+    return make_applied(step, rollup, tree.root, exports, evm.state)
 
 
-def _run(chain: _PartialRollup, step: Step, genesis: Genesis) -> Receipt | None:
-    """Return the receipt of the step's transaction, unless it is invalid or the step is a deposit."""
-    if step.message is not None:
-        chain.credit(step.message.to[12:], step.message.amount * GWEI)
-        chain.flush()
-        chain.open_block()
-        chain.finish(chain.head.timestamp)
+def _run_deposit(evm: _PartialRollup, address: bytes, gwei: int) -> None:
+    """Credit the account, and read the parent only after the first update (W9, W14)."""
+    add_balance(evm, address, gwei * GWEI)
+    evm.tree.update(evm.state)
+    parent, stored_hash = _read_parent(evm)
+    _seal(evm, parent, stored_hash, parent.timestamp)
+
+
+def _run_plain_transaction(evm: _PartialRollup, leg: Transaction, timestamp: int, run_code: RunCode) -> Receipt | None:
+    """Return the receipt of the transaction, unless it is invalid (W9)."""
+
+    def load_and_run(evm: EvmRollup, leg: Transaction) -> CodeResult:
+        for index in count():
+            if not evm.read(f"c/{evm.get_account(leg.to).code_hash.hex()}/{index}"):
+                break
+        result = run_code(evm, leg)
+        for key in result.reads:
+            evm.read(key)
+        return result
+
+    if not can_send(evm, leg.sender):
         return None
-    assert step.bundle is not None
-    (leg,) = (each.transaction for each in list_transactions(step.bundle, genesis))
-    if not chain.can_send(leg.sender):
+    parent, stored_hash = _read_parent(evm)
+    if check_wrapped_sender(evm, leg):
         return None
-    chain.open_block()
-    nonce, balance, _ = chain.get_account(leg.sender)
-    if leg.max_fee < chain.base_fee or nonce != leg.nonce or balance < leg.gas * leg.max_fee + leg.value:
-        return None
-    execution = chain.run(leg)
+    execution = run_transaction(evm, leg, load_and_run)
     receipt = Receipt(leg.raw, not execution.failure, execution.gas_used, execution.logs)
-    chain.flush()
-    chain.finish(max(chain.head.timestamp, step.time_ms // 1_000), receipt)
+    evm.tree.update(evm.state)
+    _seal(evm, parent, stored_hash, max(parent.timestamp, timestamp), receipt)
     return receipt
+
+
+def _read_parent(evm: _PartialRollup) -> tuple[Header, Digest]:
+    """Return the parent's header, and what the state holds as its hash (W9)."""
+    value = evm.read("head")
+    try:
+        head = decode_header(value)
+    except (rlp.DecodingError, TypeError, ValueError):
+        raise _MalformedValueError from None
+    if rlp.encode(head) != value or max(head.number, head.timestamp, head.gas_limit) >= 2**63:
+        raise _MalformedValueError
+    return head, evm.read(f"h/{head.number % 256}")
+
+
+def _seal(evm: _PartialRollup, parent: Header, stored_hash: Digest, timestamp: int, *receipts: Receipt) -> None:
+    """Make the step's second update, with the keys that record its block (W9)."""
+    header = make_header(parent, receipts, timestamp, evm.tree.root, evm.parameters)
+    entries = list_head_entries(header._replace(prev_randao=keccak(stored_hash)))
+    evm.tree.update(entries)
+    evm.state |= entries

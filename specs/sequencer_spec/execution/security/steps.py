@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, MutableMapping, Sequence
 from typing import NamedTuple
 
+from eth_hash.auto import keccak
+
 from sequencer_spec.claims import ETHER
 from sequencer_spec.encoding import U64_MAX, InvalidError, decode, encode, require
 from sequencer_spec.evm_mailbox import Log
-from sequencer_spec.evm_programs import WITHDRAWAL_TOPIC
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.legs import RollupTable, run_leg
 from sequencer_spec.execution.security.witness import LoadError, PartialTree
@@ -22,6 +23,7 @@ from sequencer_spec.validity import AMOUNT_LIMIT
 L1_DESTINATION = 0
 MIN_WITHDRAWAL_GWEI = 1_000_000
 WITHDRAWN = "withdrawn/"
+WITHDRAWAL_TOPIC = keccak(b"Withdrawal(address,address,uint256)")
 
 
 class StepRun(NamedTuple):

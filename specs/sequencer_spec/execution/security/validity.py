@@ -142,7 +142,7 @@ class ValidityRollup(SecuredRollup):
         return self.known_states[proven.first_segment], self._hash_state(last)
 
     def accept(self, proven: ProvenSegments, last: ProvenState, block: BlockPosition) -> None:
-        """Record the results of the covered segments, which the interpreter then makes final (Z6)."""
+        """Record the results of the covered segments, which the caller then makes final (Z6)."""
         if self.final:
             self.earlier[self.final % EARLIER_STATE_SLOTS] = self.final, self._hash_state(self.proven)
         self.proven = last

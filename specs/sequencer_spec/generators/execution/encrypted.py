@@ -75,7 +75,7 @@ class Blocks:
         return make_outer(self.genesis, **changes)
 
     def get_recipients(self, epoch: int = 0) -> pvss.Recipients:
-        return get_recipients(self.chain.interpreter.epochs.committees[epoch])
+        return get_recipients(self.chain.state.epochs.committees[epoch])
 
     def encrypt(self, inner: Bundle | bytes, epochs: Sequence[int] = (0,), **changes: Any) -> Bundle:
         """Return the encrypted bundle of an item with the shortest padding. It takes a bundle's sequence number."""
@@ -281,7 +281,7 @@ def _(b: Blocks) -> None:
 
 
 def _make_genesis_with_room(room: int) -> Genesis:
-    limit = Chain(_make_genesis()).interpreter.quotas.sizes[0] + room
+    limit = Chain(_make_genesis()).state.quotas.sizes[0] + room
     return _make_genesis(system_state_quota=limit, evm_gas_burst=1)
 
 

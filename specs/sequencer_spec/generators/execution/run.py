@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from sequencer_spec.encoding import InvalidError, decode
+from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
 from sequencer_spec.execution.commitment import (
     compute_commitment,
     compute_execution_entry,
@@ -13,11 +14,12 @@ from sequencer_spec.execution.commitment import (
     list_unresolved,
 )
 from sequencer_spec.execution.executor import Executor
-from sequencer_spec.execution.interpreter import Decision
-from sequencer_spec.execution.security.interpreter import SecuredInterpreter
+from sequencer_spec.execution.genesis import make_genesis_state
+from sequencer_spec.execution.state import ChainState, Decision, Environment
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
+from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
@@ -71,19 +73,21 @@ class Chain:
     """The specification's state, and the commitment of the latest block."""
 
     def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
-        self.interpreter = SecuredInterpreter(genesis)
+        self.state = make_genesis_state(genesis, Environment(run_program))
         self.header = genesis.header
-        self.commitment = compute_commitment(self.interpreter, self.header, ZERO_DIGEST)
-        self.executor = None if executes is None else Executor(self.interpreter, executes)
+        self.commitment = compute_commitment(self.state, self.header, ZERO_DIGEST)
+        self.executor = None if executes is None else Executor(self.state, executes)
 
     @property
     def names(self) -> dict[RollupId, str]:
         """The name of each namespace in the current directory."""
-        return {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.interpreter.rollups.names}
+        return {SYSTEM_NAMESPACE: SYSTEM_NAME, **self.state.rollups.names}
 
-    def execute(self, items: list[bytes], get_shares: ShareSource, skipped_views: int = 0) -> list[ItemResult]:
+    def execute(
+        self, items: list[bytes], get_shares: ShareSource, skipped_views: int = 0, interval_ms: int = BLOCK_INTERVAL_MS
+    ) -> list[ItemResult]:
         """Execute the next block, or raise `InvalidError` if it lacks decryption shares."""
-        parent, height, epochs = self.header, self.header.height + 1, self.interpreter.epochs
+        parent, height, epochs = self.header, self.header.height + 1, self.state.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)
         self.header = replace(
@@ -92,30 +96,30 @@ class Chain:
             height=height,
             parent_digest=parent.digest,
             parent_view=parent.view,
-            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
-            flags=compute_flags(parent, parent.time_ms + BLOCK_INTERVAL_MS, epochs.closing_time_ms),
+            time_ms=parent.time_ms + interval_ms,
+            flags=compute_flags(parent, parent.time_ms + interval_ms, epochs.closing_time_ms),
         )
-        checked = [(item, check_item(item, self.interpreter.genesis)) for item in items]
+        checked = [(item, check_item(item, self.state.genesis)) for item in items]
         header = self.header
-        self.interpreter.begin_block(BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view))
-        decryption = self.interpreter.admit_encrypted(checked)
-        results = self.interpreter.apply_items(checked, decryption, get_shares(decryption))
-        self.interpreter.end_block()
-        self.commitment = compute_commitment(self.interpreter, self.header, self.commitment.digest)
+        begin_block(self.state, BlockPosition(height, header.time_ms, header.is_closing, header.view, parent.view))
+        decryption = admit_encrypted_bundles(self.state, checked)
+        results = apply_items(self.state, checked, decryption, get_shares(decryption))
+        end_block(self.state)
+        self.commitment = compute_commitment(self.state, self.header, self.commitment.digest)
         if self.executor is not None:
-            admitted = [self.interpreter.items[result.index][1] for result in results if result.status is Status.COMMIT]
+            admitted = [self.state.items[result.index][1] for result in results if result.status is Status.COMMIT]
             self.executor.audit_block(each for each in admitted if isinstance(each, ExecutorCertificate))
         return results
 
     def render_states(self) -> dict[str, Json]:
         """Return the system state and the states of the embedded rollups."""
-        states = {SYSTEM_NAMESPACE: self.interpreter.system_state, **self.interpreter.states}
-        external = self.interpreter.rollups.external
+        states = {SYSTEM_NAMESPACE: self.state.system_state, **self.state.states}
+        external = self.state.rollups.external
         return {self.names[key]: _render_state(state) for key, state in states.items() if key not in external}
 
     def render_roots(self) -> dict[str, Json]:
         """Return the roots under the exec root."""
-        return {self.names[each.namespace]: _render_roots(each) for each in list_execution_entries(self.interpreter)}
+        return {self.names[each.namespace]: _render_roots(each) for each in list_execution_entries(self.state)}
 
     def render_commitment(self) -> Json:
         """Return the roots and the digest of the commitment."""
@@ -140,14 +144,14 @@ def run_blocks(given: Json) -> Json:
     for block in given["blocks"]:
         reports.append(_run_until(chain, block))
         if chain.executor is not None:
-            reports[-1]["executor"] = _render_executor(chain.interpreter, given["executes"], chain.executor.disputes)
+            reports[-1]["executor"] = _render_executor(chain.state, given["executes"], chain.executor.disputes)
     return {"blocks": reports}
 
 
 def _run_until(chain: Chain, block: Json) -> Json:
-    interpreter, states, roots = chain.interpreter, chain.render_states(), chain.render_roots()
+    state, states, roots = chain.state, chain.render_states(), chain.render_roots()
     decisions, published = [], []
-    for height in range(interpreter.height + 1, block["height"] + 1):
+    for height in range(state.height + 1, block["height"] + 1):
         items = [from_hex(item["bytes"]) for item in block["items"] if height == block["height"]]
         try:
             results = chain.execute(
@@ -155,22 +159,22 @@ def _run_until(chain: Chain, block: Json) -> Json:
             )
         except InvalidError:
             return {"height": height, "waiting": True}
-        decisions += [{"height": height, **_render_outcome(each)} for each in interpreter.decisions]
-        published += interpreter.published
+        decisions += [{"height": height, **_render_outcome(each)} for each in state.decisions]
+        published += state.published
     return {
         "height": block["height"],
         "results": [_render_outcome(result) for result in results],
         "decisions": decisions,
         "pending": [
             {"id": to_hex(entry.item_id), "deadline": entry.deadline if entry.is_undecided else 0}
-            for entry in list_unresolved(interpreter)
+            for entry in list_unresolved(state)
         ],
         "published": [
             {"rollup": chain.names[rollup], "signer": to_hex(signer), "entry": to_hex(entry)}
             for rollup, signer, entry in sorted(published, key=lambda each: each[0])
         ],
         "changes": _find_changes(states, chain.render_states()),
-        "resolved_heights": [entry.resolved_height for entry in list_execution_entries(interpreter)],
+        "resolved_heights": [entry.resolved_height for entry in list_execution_entries(state)],
         "roots": _find_changes(roots, chain.render_roots()),
         "commitment": chain.render_commitment(),
     }
@@ -184,9 +188,7 @@ def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json
     }
 
 
-def _render_executor(
-    interpreter: SecuredInterpreter, rollup: RollupId, certificates: list[ExecutorCertificate]
-) -> Json:
+def _render_executor(state: ChainState, rollup: RollupId, certificates: list[ExecutorCertificate]) -> Json:
     disputes: list[Json] = []
     for certificate in certificates:
         attested = certificate.attestation
@@ -194,11 +196,11 @@ def _render_executor(
             disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
-    if rollup in interpreter.frozen:
+    if rollup in state.frozen:
         return {"frozen": True, "state": None, "entry": None, "disputes": disputes}
-    own = compute_execution_entry(interpreter, rollup)
+    own = compute_execution_entry(state, rollup)
     entry = {"resolved_height": own.resolved_height, **_render_roots(own)}
-    return {"frozen": False, "state": _render_state(interpreter.states[rollup]), "entry": entry, "disputes": disputes}
+    return {"frozen": False, "state": _render_state(state.states[rollup]), "entry": entry, "disputes": disputes}
 
 
 def _render_outcome(result: ItemResult | Decision) -> Json:

@@ -1,6 +1,6 @@
 """Build the input of an execution case item by item.
 
-A scenario runs the interpreter as it goes, because certificates and deliveries depend on the state. Each item states
+A scenario runs the specification as it goes, because certificates and deliveries depend on the state. Each item states
 the outcome that its author expects, so generation fails if a case does not show what its name says.
 """
 
@@ -15,13 +15,16 @@ from typing import Any
 
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.execution.access import read_access
+from sequencer_spec.execution.block import apply_item, begin_block, end_block
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.messages import get_outbox
-from sequencer_spec.execution.security.interpreter import SecuredInterpreter
+from sequencer_spec.execution.state import Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.case import Case, Json, to_hex
+from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.generators.execution.network import (
     ACCOUNTS,
     ALICE,
@@ -109,7 +112,7 @@ class Scenario:
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
-        self.interpreter = SecuredInterpreter(genesis)
+        self.state = make_genesis_state(genesis, Environment(run_program))
         self._view = 0
         """The view of the parent of the next block."""
         self._begin_block(1)
@@ -126,7 +129,7 @@ class Scenario:
         """End the block, and continue in the one that is `blocks` heights later."""
         for _ in range(blocks):
             self._end_block()
-            height = self.interpreter.height + 1
+            height = self.state.height + 1
             self._begin_block(height)
         self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
 
@@ -134,35 +137,35 @@ class Scenario:
         """Add blocks as `advance` does, but skip the views that the named validators lead."""
         for _ in range(blocks):
             self._end_block()
-            epochs, skipped = self.interpreter.epochs, 0
+            epochs, skipped = self.state.epochs, 0
             committee = epochs.committees[epochs.current]
             while committee.validators[committee.get_leader(self._view + 1 + skipped)].name in offline:
                 skipped += 1
-            self._begin_block(self.interpreter.height + 1, skipped)
+            self._begin_block(self.state.height + 1, skipped)
             if skipped:
-                self.blocks.append({"height": self.interpreter.height, "skipped_views": skipped, "items": []})
-        if self.blocks[-1]["height"] < self.interpreter.height:
-            self.blocks.append({"height": self.interpreter.height, "items": []})
+                self.blocks.append({"height": self.state.height, "skipped_views": skipped, "items": []})
+        if self.blocks[-1]["height"] < self.state.height:
+            self.blocks.append({"height": self.state.height, "items": []})
 
     def list_elected(self) -> dict[str, int]:
         """Return the powers by name in the newest committee."""
-        epochs = self.interpreter.epochs
+        epochs = self.state.epochs
         return {each.name: each.power for each in epochs.committees[epochs.current + 1].validators}
 
     def _begin_block(self, height: Height, skipped_views: int = 0) -> None:
         time_ms = self.genesis.time_ms + height * BLOCK_INTERVAL_MS
-        is_closing = time_ms >= self.interpreter.epochs.closing_time_ms
+        is_closing = time_ms >= self.state.epochs.closing_time_ms
         view = self._view + 1 + skipped_views
-        self.interpreter.begin_block(BlockPosition(height, time_ms, is_closing, view, self._view))
+        begin_block(self.state, BlockPosition(height, time_ms, is_closing, view, self._view))
         self._view = 0 if is_closing else view
 
     def _end_block(self) -> None:
-        interpreter, height = self.interpreter, self.interpreter.height
-        interpreter.end_block()
-        self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in interpreter.decisions}
-        self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in interpreter.states.items()}
-        if DELTA in interpreter.base:
-            self._roots[height] = make_root_attestation(interpreter, DELTA)
+        state, height = self.state, self.state.height
+        end_block(state)
+        self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in state.decisions}
+        self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in state.states.items()}
+        if DELTA in state.base:
+            self._roots[height] = make_root_attestation(state, DELTA)
 
     def finish(self, name: str) -> bool:
         """Check the expectations, and return whether some item was refused or aborted."""
@@ -173,16 +176,16 @@ class Scenario:
                 outcome, height = self._outcomes.get(result.item_id, (outcome, None))
             is_expected = fnmatchcase(outcome, expect.replace("[", "[[]")) and at in (None, height)
             assert is_expected, f"{name}: expected {expect} at {at}, but got {outcome} at {height}"
-        assert set(self.interpreter.false_verdicts) == self._false_verdicts, f"{name}: other verdicts are false"
+        assert set(self.state.false_verdicts) == self._false_verdicts, f"{name}: other verdicts are false"
         return any(expect not in ("COMMIT", "PENDING") for _, expect, _ in self._expected)
 
     def add(self, item: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
         """Add any bytes as an item."""
         if self._segment is not None:
             self._segment.append((force(item), f"forced {text}"))
-            return self._apply(item, check_forced_item(item, self.interpreter.genesis), text, expect, at)
+            return self._apply(item, check_forced_item(item, self.state.genesis), text, expect, at)
         self.blocks[-1]["items"].append({"text": text, "bytes": to_hex(item)})
-        return self._apply(item, check_item(item, self.interpreter.genesis), text, expect, at)
+        return self._apply(item, check_item(item, self.state.genesis), text, expect, at)
 
     @contextmanager
     def segment(self, **options: Any) -> Iterator[None]:
@@ -199,7 +202,7 @@ class Scenario:
     def entry(self, entry: bytes, text: str, expect: str = "COMMIT", at: Height | None = None) -> Digest:
         """Add a deposit, a checkpoint or the freeze to the open segment."""
         assert self._segment is not None
-        listed = ListedEntry(self.interpreter.inbox.count + len(self._segment), entry, entry[0] == DEPOSIT)
+        listed = ListedEntry(self.state.inbox.count + len(self._segment), entry, entry[0] == DEPOSIT)
         self._segment.append((entry, text))
         return self._apply(entry, listed, text, expect, at)
 
@@ -207,14 +210,14 @@ class Scenario:
         self, entries: Sequence[bytes], signers: Sequence[str] = ("v0", "v1", "v3"), **changes: Any
     ) -> bytes:
         """Return an INBOX item, which is the next one unless `changes` alter its body."""
-        inbox = self.interpreter.inbox
-        body = InboxBody(self.interpreter.epochs.current, inbox.count, inbox.hash, tuple(entries), ())
+        inbox = self.state.inbox
+        body = InboxBody(self.state.epochs.current, inbox.count, inbox.hash, tuple(entries), ())
         return certify(self.genesis.chain_id, replace(body, **changes), signers)
 
     def _apply(self, item: bytes, checked: CheckedItem, text: str, expect: str, at: Height | None) -> Digest:
-        result = self.interpreter.apply_item(len(self.interpreter.items), item, checked, self._segment is not None)
+        result = apply_item(self.state, item, checked, self._segment is not None)
         self._items[result.item_id] = item, text
-        self._entries |= {entry.item_id: entry for entry in self.interpreter.entries + self.interpreter.decided}
+        self._entries |= {entry.item_id: entry for entry in self.state.entries + self.state.decided}
         self._expected.append((result, expect, at))
         return result.item_id
 
@@ -243,10 +246,10 @@ class Scenario:
         One that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
         unless their rollups are `undeclared`.
         """
-        registered = self.interpreter.rollups.external - {each.id for each in self.genesis.rollups}
+        registered = self.state.rollups.external - {each.id for each in self.genesis.rollups}
         is_external = any(DELTA <= each.rollup <= ZETA or each.rollup in registered for each in legs)
         if sequence is None:
-            sequence = self.interpreter.sequences.get((payer, channel), 0)
+            sequence = self.state.sequences.get((payer, channel), 0)
         within = 20 * is_external if within is None else within
         bundle = Bundle(self.genesis.chain_id, payer, channel, sequence, *window, within, tuple(deps), legs, no_wait)
         if is_external:
@@ -260,7 +263,7 @@ class Scenario:
         return self.add(SignedBundle(bundle, signatures).item_bytes, text, expect, at)
 
     def _declare(self, bundle: Bundle, undeclared: Leg) -> Leg:
-        all_embedded = replace(self.interpreter.rollups, external=frozenset())
+        all_embedded = replace(self.state.rollups, external=frozenset())
         keys = read_access(replace(bundle, legs=(undeclared,)), all_embedded)[undeclared.rollup] or {}
         return replace(undeclared, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
 
@@ -329,7 +332,7 @@ class Scenario:
         self, attestation: Attestation, text: str, signers: Mapping[int, int] | None = None, expect: str = "COMMIT"
     ) -> Digest:
         """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
-        rollup = self.interpreter.genesis.get_rollup(attestation.rollup)
+        rollup = self.state.genesis.get_rollup(attestation.rollup)
         signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
         message = compute_attestation_signing_bytes(self.genesis.chain_id, attestation)
         signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcdefgh'[key]}"), message) for key in signers.values())

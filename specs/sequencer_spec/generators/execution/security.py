@@ -13,13 +13,14 @@ from typing import Any
 from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import encode
-from sequencer_spec.evm_execution import Account
-from sequencer_spec.evm_programs import WITHDRAWAL_PROGRAM
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
+from sequencer_spec.execution.evm.rollup import Account
+from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
 from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.steps import run_step
 from sequencer_spec.execution.security.witness import PartialTree
 from sequencer_spec.execution.vm import State
+from sequencer_spec.generators.evm_programs import WITHDRAWAL_PROGRAM
 from sequencer_spec.generators.execution import wrappers
 from sequencer_spec.generators.execution.network import (
     ALICE,
@@ -88,11 +89,11 @@ def _escape(s: Scenario, *legs: Leg, **options: Any) -> Digest:
 
 
 def _get_progress(s: Scenario) -> SecuredRollup:
-    return s.interpreter.secured[DELTA]
+    return s.state.secured[DELTA]
 
 
 def _get_truth(s: Scenario, segment: int = 0, rollup: RollupId = DELTA) -> Assertion:
-    return s.interpreter.make_true_assertion(rollup, segment)
+    return make_true_assertion(s.state, rollup, segment)
 
 
 def _assert(s: Scenario, assertion: Assertion, text: str = "true", **options: Any) -> Assertion:
@@ -114,9 +115,9 @@ def _steal(s: Scenario, export: CrossRollupMessage = THEFT) -> Assertion:
 
 def _make_challenge(s: Scenario, assertion: Assertion, index: int = 0, before: State | None = None) -> Challenge:
     """Return a challenge whose witness is taken from the true state, unless another is given."""
-    executed = s.interpreter.list_executed(DELTA, assertion.segment)
+    executed = list_executed(s.state, DELTA, assertion.segment)
     tree, step = PartialTree.from_state(before or executed[index].before), executed[index].step
-    run_step(tree, step, DELTA, s.interpreter.rollups)
+    run_step(tree, step, DELTA, s.state.rollups)
     return Challenge(assertion, tuple(each.step.digest for each in executed), index, step, tuple(tree.loaded))
 
 
@@ -142,7 +143,7 @@ def _get_export(assertion: Assertion, index: int = 0) -> CrossRollupMessage:
 
 def _expect(s: Scenario, final: int = 0, frauds: int = 0, slashed: Sequence[bytes] | set[bytes] = ()) -> None:
     """Check that a case shows what its name says."""
-    found = {account for account, stake in s.interpreter.staking.stakes.items() if stake.is_slashed}
+    found = {account for account, stake in s.state.staking.stakes.items() if stake.is_slashed}
     assert (_get_progress(s).final, _get_progress(s).frauds, found) == (final, frauds, set(slashed))
 
 
@@ -288,7 +289,7 @@ def _(s: Scenario) -> None:
     false = _steal(s)
     run(s, BOB, "unbond", BOND)
     s.advance(270)
-    assert s.interpreter.staking.stakes[BOB].unbonding == BOND
+    assert s.state.staking.stakes[BOB].unbonding == BOND
     _upload(s, _make_challenge(s, false))
     s.advance()
     _expect(s, frauds=1, slashed=LIARS)
@@ -302,9 +303,9 @@ def _(s: Scenario) -> None:
     run(s, BOB, "unbond", BOND)
     s.advance(256)
     s.advance()
-    assert s.interpreter.staking.stakes[BOB].unbonding == BOND
+    assert s.state.staking.stakes[BOB].unbonding == BOND
     s.advance()
-    assert s.interpreter.staking.stakes[BOB].unbonding == 0
+    assert s.state.staking.stakes[BOB].unbonding == 0
 
 
 # Finality
@@ -345,7 +346,7 @@ def _(s: Scenario) -> None:
     s.advance(2)
     _assert(s, _get_truth(s))
     s.advance(4)
-    assert s.interpreter.system_state[f"withdrawn/{PAYEE.hex()}"] == 3 * 10**6
+    assert s.state.system_state[f"withdrawn/{PAYEE.hex()}"] == 3 * 10**6
 
 
 @SECURITY.case(
@@ -363,7 +364,7 @@ def _(s: Scenario) -> None:
     _expect(s)
     s.advance()
     _expect(s, final=1, slashed={BOB, get_key("delta-c")})
-    assert not s.interpreter.messages.exports
+    assert not s.state.messages.exports
 
 
 @SECURITY.case("an unchallenged theft succeeds, and a final step cannot be challenged", "W7.5 W8.3 W11.3")
@@ -387,13 +388,13 @@ def _(s: Scenario) -> None:
     s.advance(2)
     _lie(s, *(Applied(fill(2), each) for each in exports))
     s.advance(4)
-    assert list(s.interpreter.messages.exports.values()) == [small]
+    assert list(s.state.messages.exports.values()) == [small]
     _deliver(s, small)
     _escape(s, leg(DELTA))
     s.advance(2)
     _lie(s, Applied(fill(2), small), segment=1)
     s.advance(4)
-    assert not s.interpreter.messages.exports
+    assert not s.state.messages.exports
 
 
 def _show_window(s: Scenario) -> None:
@@ -532,7 +533,7 @@ def _(s: Scenario) -> None:
     s.advance(1_022)
     s.advance()
     s.advance()
-    assert list(s.interpreter.uploads.open) == [BOB]
+    assert list(s.state.uploads.open) == [BOB]
 
 
 @SECURITY.case("a challenge needs no room in the system state, and may be forced", "W8.2 W12.2", room=108, has_l1=True)
@@ -612,7 +613,7 @@ def _(s: Scenario) -> None:
         _upload(s, challenge)
         s.advance()
     _expect(s)
-    assert s.interpreter.fee_balances[ALICE] < 10**9 - 8 * DEPOSIT
+    assert s.state.fee_balances[ALICE] < 10**9 - 8 * DEPOSIT
 
 
 @SECURITY.case("a challenge of an assertion that the log lacks is stale", "W8.3 W12.1")
@@ -723,4 +724,4 @@ def _(s: Scenario) -> None:
     s.advance()
     _assert(s, _get_truth(s, rollup=REMOTE))
     s.advance(4)
-    assert s.interpreter.system_state[f"withdrawn/{PAYEE.hex()}"] == 10**6
+    assert s.state.system_state[f"withdrawn/{PAYEE.hex()}"] == 10**6

@@ -57,7 +57,7 @@ def _prove(s: Scenario, *rollups: RollupId, is_from_genesis: bool = False) -> Va
     """Return the honest proof of all closed segments."""
     parts, transitions = [], []
     for number in rollups or (DELTA,):
-        rollup = s.interpreter.proven[number]
+        rollup = s.state.proven[number]
         state = ValidityState.from_genesis(s.genesis.chain_id, number, dict(rollup.rollup.state))
         first_segment, first = 0 if is_from_genesis else rollup.final, state.compute_digest()
         for index, segment in enumerate(rollup.segments[: rollup.closed]):
@@ -83,11 +83,11 @@ def _expect(s: Scenario, proof: ValidityProof, *final: int) -> None:
     """Upload a proof, end the block, and check the number of final segments of delta and of epsilon."""
     _upload(s, proof)
     s.advance()
-    assert tuple(each.final for each in s.interpreter.proven.values())[: len(final)] == final
+    assert tuple(each.final for each in s.state.proven.values())[: len(final)] == final
 
 
 def _deliver(s: Scenario, step: int, expect: str = "COMMIT") -> None:
-    export = s.interpreter.proven[DELTA].payments[step].export
+    export = s.state.proven[DELTA].payments[step].export
     assert export is not None
     s.add_delivery(MessageDelivery(export, 0, MerklePath(0, 0, ())), expect=expect)
 
@@ -149,7 +149,7 @@ def _(s: Scenario) -> None:
     _deliver(s, 0)
     _deliver(s, 1, "NO_PROOF")
     _upload(s, proof, "UPLOAD_STALE")
-    assert all(s.interpreter.staking.stakes[each].is_slashed for each in (BOB, CAROL))
+    assert all(s.state.staking.stakes[each].is_slashed for each in (BOB, CAROL))
 
 
 @VALIDITY.case("a proof with a false statement or invalid bytes loses its deposit", "Z6.2 Z6.4", is_negative=True)

@@ -1,16 +1,17 @@
-"""Five small programs whose effects and gas are stated here, so that vectors and simulations need no EVM.
+"""Five small programs and their results, from which cases and simulations take what they give to the specification.
 
 A *marker* is a storage slot that only one leg writes, so that the state shows whether that leg took effect.
 """
 
 import eth_abi.abi
-from eth_hash.auto import keccak
 
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_calls import CALLS_ADDRESS, COLD_GAS, FIRST_WRITE_GAS, SWITCH_ADDRESS
-from sequencer_spec.evm_execution import EvmRollup
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, SENT, SENT_DATA, TAKEN, Log, Message
 from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
+from sequencer_spec.execution.evm.rollup import EvmRollup
+from sequencer_spec.execution.evm.transactions import CodeResult
+from sequencer_spec.execution.security.steps import WITHDRAWAL_TOPIC
 
 MARKER_CONTRACT = b"\xc0\xde" * 10
 MARKER_BYTES = 32
@@ -38,7 +39,6 @@ PROGRAMS = {
 
 The mailbox logs whatever its calldata says.
 """
-WITHDRAWAL_TOPIC = keccak(b"Withdrawal(address,address,uint256)")
 WITHDRAWAL_PROGRAM = bytes.fromhex(
     "34 5f 52"  # mstore(0, callvalue())
     f"5f 35 33 7f{WITHDRAWAL_TOPIC.hex()} 6020 5f a3"  # log3(0, 32, WITHDRAWAL_TOPIC, caller(), calldataload(0))
@@ -61,46 +61,42 @@ def encode_take(source_chain_id: int, message: Message) -> bytes:
     return TAKEN + message.compute_key(source_chain_id)
 
 
-class ProgramRollup(EvmRollup):
-    """A rollup whose only code is the above. Accounts can delegate to the marker contract, and markers are new."""
+def run_program(evm: EvmRollup, leg: Transaction) -> CodeResult:
+    """Return the result of a call to one of the programs. Any other code is the marker contract or delegates to it."""
+    gas = leg.gas - leg.intrinsic_gas
+    if leg.to == CALLS_ADDRESS:
+        return _run_relay(evm, leg, gas)
+    if leg.to == MAILBOX_ADDRESS:
+        size = len(leg.data) - 64
+        words = (size + 31) // 32
+        log = Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:])
+        return _emit(evm, log, 1_157 + 6 * words + words**2 // 512 + 8 * size, gas)
+    if leg.to == WITHDRAWALS_ADDRESS:
+        topics = WITHDRAWAL_TOPIC, bytes(12) + leg.sender, leg.data[:32].ljust(32, b"\0")
+        return _emit(evm, Log(leg.to, topics, leg.value.to_bytes(32)), 1_781, gas)
+    failure, spent = _run_marker_contract(leg.data, gas)
+    key = f"s/{leg.to.hex()}/{leg.data[:MARKER_BYTES].hex()}"
+    return CodeResult(failure, spent, writes={} if failure else {evm.chain_id: {key: b"\1"}}, reads=(key,))
 
-    def run_code(self, leg: Transaction, gas: int) -> tuple[str, int]:
-        if leg.to == CALLS_ADDRESS:
-            return self._run_relay(leg, gas)
-        if leg.to == MAILBOX_ADDRESS:
-            size = len(leg.data) - 64
-            words = -(-size // 32)
-            if (spent := 1_157 + 6 * words + words**2 // 512 + 8 * size) > gas:
-                return "HALT", gas
-            self.logs.append(Log(leg.to, (leg.data[:32], leg.data[32:64]), leg.data[64:]))
-            return "", spent
-        if leg.to == WITHDRAWALS_ADDRESS:
-            if gas < 1_781:
-                return "HALT", gas
-            topics = WITHDRAWAL_TOPIC, bytes(12) + leg.sender, leg.data[:32].ljust(32, b"\0")
-            self.logs.append(Log(leg.to, topics, leg.value.to_bytes(32)))
-            return "", 1_781
-        failure, spent = _run_marker_contract(leg.data, gas)
-        if not failure:
-            self.state[f"s/{leg.to.hex()}/{leg.data.hex()}"] = b"\1"
-        return failure, spent
 
-    def _run_relay(self, leg: Transaction, gas: int) -> tuple[str, int]:
-        spent = 24 + 6 * -(-len(leg.data) // 32) + COLD_GAS
-        forwarded = gas - spent - (gas - spent) // 64
-        destination, data = self.call_group.get(int.from_bytes(leg.data[:32])), leg.data[HEADER_BYTES:]
-        if destination is None:
-            failure, spent = "REVERT", spent + 4
-        elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
-            failure, spent = "HALT", spent + forwarded
-        else:
-            failure, remote = _run_marker_contract(data, forwarded - FIRST_WRITE_GAS - COLD_GAS)
-            spent += FIRST_WRITE_GAS + COLD_GAS + remote
-        if failure or leg.value:
-            return "REVERT", spent + 22
-        assert destination is not None
-        destination.state[f"s/{MARKER_CONTRACT.hex()}/{data.hex()}"] = b"\1"
-        return "", spent + 19
+def _emit(evm: EvmRollup, log: Log, needed: int, gas: int) -> CodeResult:
+    return CodeResult("", needed, logs={evm.chain_id: (log,)}) if gas >= needed else CodeResult("HALT", gas)
+
+
+def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
+    spent = 24 + 6 * ((len(leg.data) + 31) // 32) + COLD_GAS
+    forwarded = gas - spent - (gas - spent) // 64
+    chain_id, data = int.from_bytes(leg.data[:32]), leg.data[HEADER_BYTES:]
+    if chain_id not in evm.call_group:
+        failure, spent = "REVERT", spent + 4
+    elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
+        failure, spent = "HALT", spent + forwarded
+    else:
+        failure, remote = _run_marker_contract(data, forwarded - FIRST_WRITE_GAS - COLD_GAS)
+        spent += FIRST_WRITE_GAS + COLD_GAS + remote
+    if failure or leg.value:
+        return CodeResult("REVERT", spent + 22)
+    return CodeResult("", spent + 19, writes={chain_id: {f"s/{MARKER_CONTRACT.hex()}/{data.hex()}": b"\1"}})
 
 
 def _run_marker_contract(data: bytes, gas: int) -> tuple[str, int]:

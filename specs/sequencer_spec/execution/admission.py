@@ -1,0 +1,119 @@
+"""The admission of a bundle at its position (A3, A6, A13, A26)."""
+
+from __future__ import annotations
+
+from sequencer_spec.encoding import U64_MAX
+from sequencer_spec.execution.commit_rule import reevaluate
+from sequencer_spec.execution.decisions import decide, get_result
+from sequencer_spec.execution.dependencies import link_deps, link_parents
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.budgets import count_gas, get_available_gas, spend_gas
+from sequencer_spec.execution.growth import check_prepaid_room
+from sequencer_spec.execution.limits import check_pending_limits
+from sequencer_spec.execution.quotas import SYSTEM
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.waiting import bound_blocking, compute_key_fee
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.outcome import ItemResult, Status
+
+
+def apply_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResult:
+    """Check and admit a bundle, and decide it unless it has to wait (A3)."""
+    entry.evm_rollups = frozenset(state.evms.keys() & bundle.rollups)
+    entry.held_fee = compute_max_fee(state, entry, bundle)
+    if rejection := check_admission(state, entry, bundle):
+        return get_result(state, entry, rejection)
+    link_parents(state, entry)
+    link_deps(state, entry, bundle)
+    deposit = compute_deposit(state, entry, bundle)
+    if reason := check_suspension(state, entry) or check_may_wait(state, entry, bundle, deposit):
+        admit(state, entry, bundle)
+        decide(state, entry, Status.ABORT, reason)
+        return get_result(state, entry)
+    if rejection := check_pending_limits(state, entry) or state.messages.check_capacity(bundle, entry.would_wait):
+        return get_result(state, entry, rejection)
+    entry.held_fee += deposit
+    admit(state, entry, bundle)
+    append_to_log(state, entry)
+    if entry.status is not Status.ABORT:
+        record_client_change(state, entry)
+    result = get_result(state, entry)
+    if entry.evm_rollups and entry.is_deferred:
+        reevaluate(state)  # A mixed bundle becomes pending first, even if nothing is missing (A48).
+    return result
+
+
+def compute_max_fee(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
+    """Return the fee to withhold, which is 0 for a forced item (A17, B8)."""
+    return 0 if entry.is_forced else state.accounts.compute_max_fee(bundle)
+
+
+def check_admission(state: ChainState, entry: LogEntry, bundle: Bundle) -> str:
+    """Apply the stateful checks that precede the pending limits (A3, A36, W6, B8)."""
+    height = state.height
+    if entry.is_forced and bundle.valid_from == U64_MAX:
+        height = U64_MAX  # Such a bundle is valid only if it is forced.
+    if rejection := state.accounts.check_admission(bundle, height, entry.held_fee, entry.is_decrypted):
+        return rejection
+    if entry.is_forced:
+        return ""
+    if rejection := check_prepaid_room(state, bundle):
+        return rejection
+    if any(get_available_gas(state, rollup) <= 0 for rollup in count_gas(state, bundle)):
+        return "GAS_FULL"
+    is_escape = bundle.decide_within == 0
+    if any(state.secured[rollup].refuses(is_escape) for rollup in bundle.rollups if rollup in state.secured):
+        return "PENDING_FULL"
+    return ""
+
+
+def admit(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
+    """Consume the sequence number, withhold the fee, and take outbox capacity and gas (A6, A17, A19, A36)."""
+    state.quotas.sizes[SYSTEM] += state.accounts.admit(bundle, entry.held_fee, entry.is_decrypted)
+    state.messages.reserve(bundle)
+    for rollup, gas in count_gas(state, bundle).items():
+        spend_gas(state, rollup, gas)
+
+
+def append_to_log(state: ChainState, entry: LogEntry) -> None:
+    """Try to decide an admitted item, and give it a deadline if it has to wait (A8, A25)."""
+    state.entries.append(entry)
+    reevaluate(state)
+    if entry.is_undecided:
+        entry.is_deferred = True
+        entry.set_deadline(state.rollups.external, state.height + state.genesis.blocking_heights)
+        bound_blocking(state, entry)
+    elif entry.status is Status.ABORT and entry in state.entries:
+        state.entries.remove(entry)  # An item that aborts at its position never becomes an ancestor (A9).
+
+
+def check_suspension(state: ChainState, entry: LogEntry) -> str:
+    """Return the abort reason of a bundle that needs the verdict of a suspended rollup (A13)."""
+    suspended = [rollup for rollup in entry.rollups if rollup in state.suspended]
+    return f"SUSPENDED:{state.rollups.names[suspended[0]]}" if suspended and entry.needs_executors else ""
+
+
+def record_client_change(state: ChainState, entry: LogEntry) -> None:
+    """Count a queued bundle as a change of its client rollups (A49)."""
+    for rollup in entry.rollups:
+        if state.rollups.vms[rollup] == CLIENT_VM:
+            state.changed[rollup] = state.height
+
+
+def compute_deposit(state: ChainState, entry: LogEntry, bundle: Bundle) -> int:
+    """Return the deposits for keys and for state growth, which only a waiting bundle needs (A25, A28)."""
+    if entry.is_forced or not entry.would_wait:
+        return 0
+    embedded = [leg for leg in bundle.legs if leg.rollup not in state.rollups.external]
+    key_deposit = compute_key_fee(state, entry, state.genesis.blocking_heights)
+    return key_deposit + state.accounts.compute_state_deposit(embedded)
+
+
+def check_may_wait(state: ChainState, entry: LogEntry, bundle: Bundle, deposit: int) -> str:
+    """Return the abort reason of a bundle that would wait but may not (A26)."""
+    if bundle.no_wait and entry.is_contended:
+        return "CONTENDED"
+    if state.fee_balances.get(bundle.payer, 0) < entry.held_fee + deposit:
+        return "DEPOSIT_UNFUNDED"
+    return ""

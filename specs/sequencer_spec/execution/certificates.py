@@ -1,0 +1,97 @@
+"""The admission and the effect of executor certificates (A9, A11, A13, W5, W10)."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.legs import get_inputs
+from sequencer_spec.execution.security.bonds import check_bonds, list_accounts, record_signers
+from sequencer_spec.execution.security.challenges import check_assertion
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.attestation import (
+    Assertion,
+    Attestation,
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+)
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.primitives import Digest
+
+MAX_ASSUMPTIONS = 8
+
+
+def apply_certificate(state: ChainState, certificate: ExecutorCertificate) -> str:
+    """Store what a certificate attests, or return why it is inadmissible (A9, A11, A13, W10)."""
+    attestation, rollup = certificate.attestation, certificate.attestation.rollup
+    if rejection := check_attestation(state, attestation) or check_bonds(state, certificate):
+        return rejection
+    match attestation:
+        case VerdictAttestation():
+            entry = find_undecided(state, attestation.bundle_id)
+            assert entry is not None
+            entry.certificates[rollup, attestation.assumption] = attestation
+            record_signers(state, attestation, certificate.signers)
+        case RootAttestation():
+            state.roots[rollup] = attestation
+            state.messages.record_root(rollup, attestation.height, attestation.outbox_root)
+        case HeartbeatAttestation():
+            del state.suspended[rollup]
+        case Assertion():
+            accounts = list_accounts(state, rollup, certificate.signers)
+            state.secured[rollup].admit_assertion(attestation, accounts, state.block)
+    return ""
+
+
+def check_attestation(state: ChainState, attestation: Attestation) -> str:
+    """Apply the checks of the attestation's kind (A9)."""
+    match attestation:
+        case VerdictAttestation():
+            return check_verdict(state, attestation)
+        case RootAttestation():
+            return check_roots(state, attestation)
+        case HeartbeatAttestation():
+            return check_heartbeat(state, attestation)
+        case Assertion():
+            return check_assertion(state, attestation)
+
+
+def find_undecided(state: ChainState, item_id: Digest) -> LogEntry | None:
+    """Return the undecided item with this id."""
+    return next((entry for entry in state.undecided if entry.item_id == item_id), None)
+
+
+def check_verdict(state: ChainState, attestation: VerdictAttestation) -> str:
+    """Check a verdict against its bundle and the certificates that are already stored (A9)."""
+    entry, rollup = find_undecided(state, attestation.bundle_id), attestation.rollup
+    if entry is None or entry.bundle is None or not entry.needs_executors or rollup not in entry.access:
+        return "STALE"
+    if not are_outputs_referenced(attestation, entry.bundle):
+        return "STALE"
+    if (rollup, attestation.assumption) in entry.certificates:
+        return "DUPLICATE"
+    if rollup in entry.ready:
+        return "" if attestation.assumption == entry.compute_assumption(rollup) else "STALE"
+    stored = sum(1 for other, _ in entry.certificates if other == rollup)
+    return "PENDING_FULL" if stored >= MAX_ASSUMPTIONS else ""
+
+
+def are_outputs_referenced(attestation: VerdictAttestation, bundle: Bundle) -> bool:
+    """Return whether every output in the verdict is referenced by a leg on another rollup (A9)."""
+    others = [rollup for rollup in bundle.rollups if rollup != attestation.rollup]
+    read = [found for rollup in others for found in get_inputs(bundle, rollup)]
+    stated = [(leg, name) for leg, name, _ in attestation.outputs]
+    return all(each in read and bundle.legs[each[0]].rollup == attestation.rollup for each in stated)
+
+
+def check_roots(state: ChainState, roots: RootAttestation) -> str:
+    """Require a height above the last certified one and below that of this block (A11)."""
+    certified = state.roots[roots.rollup].height if roots.rollup in state.roots else 0
+    return "" if certified < roots.height < state.height else "STALE"
+
+
+def check_heartbeat(state: ChainState, heartbeat: HeartbeatAttestation) -> str:
+    """Require a suspended rollup, and a height above the suspension and below that of this block (A13)."""
+    if heartbeat.rollup not in state.suspended:
+        return "STALE"
+    return "" if state.suspended[heartbeat.rollup] < heartbeat.height < state.height else "STALE"

@@ -1,0 +1,128 @@
+"""Decide the undecided items, and apply the writes of the committed ones (A8, A11, A13, A48)."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.decisions import decide
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.items import copy_states, has_room, include_leg, record_growth, restore_states
+from sequencer_spec.execution.evm.wrappers import run_wrapper
+from sequencer_spec.execution.growth import account_for_bundle, account_for_delivery
+from sequencer_spec.execution.security.execution import execute_step
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
+from sequencer_spec.execution.vm import write_all
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.primitives import RollupId
+
+CLIENT_GRACE_MS = 2_000
+
+
+def reevaluate(state: ChainState) -> None:
+    """Decide and resolve as many items as possible. One pass suffices, as items depend only on earlier ones (A8)."""
+    for entry in list(state.entries):
+        if entry.is_undecided:
+            collect_verdicts(state, entry)
+            apply_commit_rule(state, entry)
+        if entry.status is Status.COMMIT and entry.writes is None and entry.is_fully_resolved:
+            compute_writes(state, entry)
+    while state.entries and state.entries[0].is_fully_resolved:
+        for rollup, writes in (state.entries.pop(0).writes or {}).items():
+            write_all(state.base[rollup], writes)
+
+
+def apply_commit_rule(state: ChainState, entry: LogEntry) -> None:
+    """Abort on a NO or a failed dep, and commit once all verdicts and deps are in (A8)."""
+    if reason := check_verdicts(state, entry) or check_deps(entry):
+        decide(state, entry, Status.ABORT, reason)
+    elif list_missing_verdicts(entry) or any(dep.is_undecided for _, dep in entry.pending_deps):
+        return
+    elif entry.bundle is None:
+        account_for_delivery(state, entry)
+        decide(state, entry, Status.COMMIT, "")
+    elif not entry.evm_rollups:
+        reason = account_for_bundle(state, entry, entry.bundle)
+        decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+    elif entry.is_deferred:
+        decide_mixed_bundle(state, entry, entry.bundle)
+
+
+def check_verdicts(state: ChainState, entry: LogEntry) -> str:
+    """Return the abort reason of the lowest rollup that gives NO (A8)."""
+    for rollup in entry.rollups:
+        if entry.verdicts.get(rollup):
+            return f"NO:{state.rollups.names[rollup]}:{entry.verdicts[rollup]}"
+    return ""
+
+
+def check_deps(entry: LogEntry) -> str:
+    """Return the abort reason of the first dep that can no longer commit (A8, A16)."""
+    failed = entry.failed_dep or next((dep for dep, other in entry.pending_deps if other.status is Status.ABORT), None)
+    return f"DEP:{failed.hex()}" if failed else ""
+
+
+def list_missing_verdicts(entry: LogEntry) -> list[RollupId]:
+    """Return the rollups that the item waits for. It never waits for an embedded EVM rollup (A8, A48)."""
+    return [rollup for rollup in entry.rollups if rollup not in entry.verdicts and rollup not in entry.evm_rollups]
+
+
+def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
+    """Run the legs on embedded EVM rollups once nothing else is missing, and keep them on a commit (A48)."""
+    before = copy_states(state)
+    executions, failure = run_wrapper(state, bundle, state.evms, state.block.time_ms)
+    if failure is not None:
+        entry.verdicts[failure.rollup] = failure.reason
+        reason = check_verdicts(state, entry)
+    elif not has_room(state, before):
+        reason = "STATE_FULL"
+    else:
+        reason = account_for_bundle(state, entry, bundle)
+    decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+    if reason:
+        restore_states(state, before)
+        return
+    record_growth(state, before)
+    for leg, execution in executions:
+        include_leg(state.evms[leg.rollup], leg.transaction, execution)
+
+
+def apply_deadlines(state: ChainState) -> None:
+    """Abort the items that are due one at a time, oldest first, because each abort may unblock later ones (A8)."""
+    while due := [entry for entry in state.undecided if entry.deadline <= state.height]:
+        time_out(state, due[0])
+        reevaluate(state)
+
+
+def time_out(state: ChainState, entry: LogEntry) -> None:
+    """Abort an item that is undecided at its deadline (A8, A13)."""
+    missing = list_missing_verdicts(entry)
+    assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
+    for rollup in missing:
+        if has_used_grace_period(state, entry, rollup):
+            state.suspended[rollup] = state.height
+    if missing:
+        reason = "TIMEOUT:" + ",".join(state.rollups.names[rollup] for rollup in missing)
+    else:
+        reason = "DEP:" + next(dep for dep, other in entry.pending_deps if other.is_undecided).hex()
+    decide(state, entry, Status.ABORT, reason)
+
+
+def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
+    """Return whether the rollup's executors have known the final assumption long enough to be suspended (A13)."""
+    if rollup not in entry.ready or entry.ready[rollup] + state.genesis.min_decide_within > state.height:
+        return False
+    return state.rollups.vms[rollup] != CLIENT_VM or entry.ready_ms[rollup] + CLIENT_GRACE_MS <= state.block.time_ms
+
+
+def compute_writes(state: ChainState, entry: LogEntry) -> None:
+    """Set the writes of a committed, resolved item. A frozen rollup gets none (A11, A12, W2)."""
+    writes = dict(entry.embedded_writes)
+    if entry.message is not None:
+        writes = state.messages.compute_writes(entry.message, state.get_state(entry.message.destination, entry))
+    for rollup in entry.rollups:
+        if rollup in state.secured:
+            writes[rollup] = execute_step(state, entry, rollup)
+        elif rollup in state.rollups.external and entry.bundle is not None:
+            writes[rollup] = run_certified_legs(state, entry, entry.bundle, rollup)
+    entry.writes = {rollup: each for rollup, each in writes.items() if rollup not in state.frozen}

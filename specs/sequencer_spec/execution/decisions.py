@@ -1,0 +1,68 @@
+"""What follows from an item's outcome (A8, A17, A23, A49)."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.quotas import SYSTEM
+from sequencer_spec.execution.security.execution import record_steps
+from sequencer_spec.execution.state import ChainState, Decision
+from sequencer_spec.execution.waiting import FREE_HEIGHTS, compute_key_fee
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import CLIENT_VM
+from sequencer_spec.types.outcome import ItemResult, Status
+
+
+def decide(state: ChainState, entry: LogEntry, status: Status, reason: str, fee: int = 0) -> None:
+    """Record an item's outcome (A8). `fee` is what an encrypted bundle has already paid."""
+    entry.status = status
+    if entry.bundle is not None:
+        fee = charge_fee(state, entry, entry.bundle, reason)
+        if status is Status.COMMIT:
+            publish_entries(state, entry.bundle)
+        else:
+            state.messages.release(entry.bundle)
+    if status is Status.COMMIT:
+        state.committed[entry.item_id] = state.height
+    state.outcome_counts[state.height] += 1
+    state.decided.append(entry)
+    state.decisions.append(Decision(entry.item_id, entry.block.height, entry.index, status, reason, fee))
+    record_last_change(state, entry)
+    record_steps(state, entry)
+
+
+def charge_fee(state: ChainState, entry: LogEntry, bundle: Bundle, reason: str) -> int:
+    """Burn and return the fee, and refund the rest of what was withheld (A17, A25, A28, B8)."""
+    if entry.is_forced:
+        return 0
+    heights = state.height - entry.block.height
+    key_fee = compute_key_fee(state, entry, heights - FREE_HEIGHTS) if entry.is_deferred else 0
+    return state.accounts.charge(bundle, entry.held_fee, reason, heights, key_fee + entry.state_fee)
+
+
+def publish_entries(state: ChainState, bundle: Bundle) -> None:
+    """Append the entries of a committed bundle's data legs to their streams (A22, A23)."""
+    for leg in bundle.legs:
+        if not leg.gas and leg.rollup != SYSTEM:
+            state.published += [(leg.rollup, leg.signer, data) for data in leg.entries]
+
+
+def record_last_change(state: ChainState, entry: LogEntry) -> None:
+    """Set the last change of the external rollups that a decided item affects (A49)."""
+    rollups = list(entry.rollups)
+    if entry.status is Status.ABORT:
+        rollups = [each for each in rollups if entry.is_deferred and state.rollups.vms[each] == CLIENT_VM]
+    elif entry.message is not None and not entry.is_forced:
+        rollups.append(entry.message.source)
+    for rollup in rollups:
+        if rollup in state.rollups.external:
+            state.changed[rollup] = state.height
+
+
+def get_result(state: ChainState, entry: LogEntry, rejection: str = "") -> ItemResult:
+    """Return the status of an item just after it was applied (A4, A17)."""
+    if rejection:
+        return ItemResult(entry.index, entry.item_id, Status.INADMISSIBLE, rejection, 0)
+    if entry.is_undecided:
+        return ItemResult(entry.index, entry.item_id, Status.PENDING, "", entry.held_fee)
+    decision = state.decisions[state.decided.index(entry)]
+    return ItemResult(entry.index, entry.item_id, decision.status, decision.reason, decision.fee)

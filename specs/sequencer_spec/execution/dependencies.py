@@ -1,0 +1,37 @@
+"""What a new item waits for: its direct ancestors and its deps (A9, A16)."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.entry import LogEntry, find_parents
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.primitives import Digest
+
+LOOK_BACK_HEIGHTS = 1_024
+LOOK_BACK_OUTCOMES = 65_536
+
+
+def link_parents(state: ChainState, entry: LogEntry) -> None:
+    """Find the item's direct ancestors. On a secured rollup it counts as writing every key (A9, W2)."""
+    for rollup in entry.rollups:
+        if rollup in state.secured:
+            entry.access[rollup] = None
+        entry.parents[rollup] = find_parents(state.entries, rollup, entry.access[rollup])
+
+
+def link_deps(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
+    """Look up each dep at the bundle's position (A16)."""
+    for dep in bundle.deps:
+        pending = [other for other in state.undecided if other.item_id == dep]
+        if pending:
+            entry.pending_deps.append((dep, pending[0]))
+        elif entry.failed_dep is None and not is_satisfied(state, dep):
+            entry.failed_dep = dep
+
+
+def is_satisfied(state: ChainState, dep: Digest) -> bool:
+    """Return whether the item has committed recently enough (A16)."""
+    if dep not in state.committed or state.height - state.committed[dep] > LOOK_BACK_HEIGHTS:
+        return False
+    heights_between = range(state.committed[dep] + 1, state.height)
+    return sum(state.outcome_counts[height] for height in heights_between) < LOOK_BACK_OUTCOMES

@@ -1,0 +1,193 @@
+"""Items of kind 7 and deposits on embedded EVM rollups (A31-A34, A46, B5)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from sequencer_spec.ethereum import EvmCondition, Transaction
+from sequencer_spec.evm_blocks import Receipt
+from sequencer_spec.evm_calls import encode_system_transaction
+from sequencer_spec.evm_mailbox import find_live_failure
+from sequencer_spec.execution.claims import GWEI
+from sequencer_spec.execution.decisions import decide, get_result
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET, get_available_gas, spend_gas
+from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, seal_block
+from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
+from sequencer_spec.execution.legs import find_writes
+from sequencer_spec.execution.quotas import measure_change
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.vm import State
+from sequencer_spec.types.cross_rollup import CrossRollupMessage
+from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
+from sequencer_spec.types.item import EvmBundle
+from sequencer_spec.types.outcome import ItemResult, Status
+from sequencer_spec.types.primitives import RollupId
+
+IDLE_SECONDS = 2
+
+
+def apply_evm_item(state: ChainState, entry: LogEntry, item: EvmBundle) -> ItemResult:
+    """Check, run and decide a plain transaction or a bundle of them at its position (A31, A32, A34)."""
+    if rejection := check_evm_admission(state, entry, item):
+        return get_result(state, entry, rejection)
+    before, legs = copy_states(state), list_legs(state, item)
+    executions, failure = run_evm_legs(state, item)
+    fits = entry.is_forced or has_room(state, before)
+    spent = [each.gas_spent for each in executions] + [leg.min_gas for _, leg in legs[len(executions) :]]
+    if fits and not failure:
+        for (evm, leg), execution in zip(legs, executions, strict=True):
+            include_leg(evm, leg, execution)
+        decide(state, entry, Status.COMMIT, "")
+    elif fits and item.is_plain and executions and executions[0].failure:
+        evm, leg = legs[0]  # It keeps Ethereum's result.
+        evm.included.append(Receipt(leg.raw, False, executions[0].gas_used))
+        decide(state, entry, Status.ABORT, failure)
+    else:
+        restore_states(state, before)
+        for (evm, leg), gas in zip(legs, spent, strict=True):
+            charge_aborted_leg(evm, leg, gas)
+            evm.included.append(Receipt(leg.raw, False, gas))
+        decide(state, entry, Status.ABORT, failure or "STATE_FULL")
+    record_growth(state, before)
+    for rollup, gas in zip(item.rollups, spent, strict=True):
+        spend_gas(state, ENCRYPTED_BUDGET if entry.is_decrypted else rollup, gas)
+    return get_result(state, entry)
+
+
+def list_legs(state: ChainState, item: EvmBundle) -> list[tuple[EvmRollup, Transaction]]:
+    """Return each transaction with its rollup."""
+    return [(state.evms[rollup], leg) for rollup, leg in zip(item.rollups, item.transactions, strict=True)]
+
+
+def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> str:
+    """Apply the five checks in order (A31, B8)."""
+    legs = list_legs(state, item)
+    if not item.is_plain and item.terms.valid_until < state.block.time_ms // 1_000:
+        return "EXPIRED"
+    for index, (evm, leg) in enumerate(legs):
+        if FORCED_ONLY_ADDRESS in dict(leg.access_list) and not entry.is_forced:
+            return "BAD_BINDING"
+        own = [each for other, each in legs[: index + 1] if other is evm and each.sender == leg.sender]
+        if rejection := check_sender(evm, own, item.is_plain):
+            return rejection
+    if item.is_plain and check_conditions(state, item):
+        return "CONDITION_FAILED"
+    if entry.is_forced:
+        return ""
+    if any(leg.max_fee < evm.base_fee for evm, leg in legs):
+        return "UNDERPRICED"
+    if not entry.is_decrypted and any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
+        return "GAS_FULL"
+    return ""
+
+
+def check_sender(evm: EvmRollup, legs: Sequence[Transaction], is_plain: bool) -> str:
+    """Check the nonce, the code and the balance of a sender, given its legs so far on the rollup (A31)."""
+    first = legs[0]
+    account = evm.get_account(first.sender)
+    if first.nonce < account.nonce:
+        return "SEQUENCE_USED"
+    if first.nonce > account.nonce:
+        return "SEQUENCE_GAP"
+    if not can_send(evm, first.sender):
+        return "BAD_SIGNATURE"
+    cost = sum(leg.gas * leg.max_fee for leg in legs) + (first.value if is_plain else 0)
+    return "UNFUNDED" if account.balance < cost else ""
+
+
+def check_conditions(state: ChainState, item: EvmBundle) -> str:
+    """Return the abort reason of the first false condition (A31, A32)."""
+    for index, condition in enumerate(item.terms.conditions):
+        evm = state.get_evm(condition.chain_id)
+        if not holds(condition, evm, get_timestamp(state, evm)):
+            return f"NO:{evm.name}:CONDITION@conditions[{index}]"
+    return ""
+
+
+def holds(condition: EvmCondition, evm: EvmRollup, timestamp: int) -> bool:
+    """Evaluate a condition for the block that the rollup would seal at this height (A31)."""
+    value, number = int.from_bytes(condition.value), evm.head.number + 1
+    account = evm.get_account(condition.address)
+    return {
+        1: number >= value,
+        2: number <= value,
+        3: timestamp >= value,
+        4: timestamp <= value,
+        5: int.from_bytes(evm.read(f"s/{condition.address.hex()}/{condition.slot.hex()}")) == value,
+        6: account.balance == value,
+        7: account.nonce == value,
+        8: account.code_hash == condition.value,
+    }[condition.kind]
+
+
+def run_evm_legs(state: ChainState, item: EvmBundle) -> tuple[list[Execution], str]:
+    """Return the results of the legs that run, and the abort reason of the first failure (A32, A35)."""
+    legs, executions = list_legs(state, item), list[Execution]()
+    if reason := check_conditions(state, item):
+        return executions, reason
+    for index, (evm, leg) in enumerate(legs):
+        if evm.get_account(leg.sender).nonce != leg.nonce:
+            return executions, f"NO:{evm.name}:NONCE@legs[{index}]"
+        if evm.get_account(leg.sender).balance < leg.gas * leg.max_fee + leg.value:
+            return executions, f"NO:{evm.name}:INSUFFICIENT@legs[{index}]"
+        executions.append(run_transaction(evm, leg, state.environment.run_code))
+        if executions[-1].failure:
+            return executions, f"NO:{evm.name}:{executions[-1].failure}@legs[{index}]"
+        if failure := find_live_failure((each.all_logs for each in executions), is_complete=index == len(legs) - 1):
+            code, sender = failure
+            return executions, f"NO:{legs[sender][0].name}:{code}@legs[{sender}]"
+    return executions, ""
+
+
+def include_leg(evm: EvmRollup, leg: Transaction, execution: Execution) -> None:
+    """Append a committed leg and its system transactions to the open blocks (A33, A46)."""
+    evm.included.append(Receipt(leg.raw, True, execution.gas_used, execution.logs))
+    for chain_id, logs in execution.remote_logs.items():
+        raw = encode_system_transaction(chain_id, evm.chain_id, leg.hash)
+        evm.call_group[chain_id].included.append(Receipt(raw, True, 0, logs))
+
+
+def apply_evm_deposit(state: ChainState, message: CrossRollupMessage) -> None:
+    """Credit a deposit without running code (B5)."""
+    before, evm = copy_states(state), state.evms[message.destination]
+    add_balance(evm, message.to[12:], message.amount * GWEI)
+    evm.has_deposits = True
+    state.reserves.held[message.destination, message.asset] += message.amount
+    record_growth(state, before)
+
+
+def get_timestamp(state: ChainState, evm: EvmRollup) -> int:
+    """Return the timestamp of the block that the rollup would seal at this height (A31)."""
+    return state.block.time_ms // 1_000
+
+
+def seal_blocks(state: ChainState) -> None:
+    """Seal a block on each rollup that has transactions or deposits, or whose last block is 2 s old (A33)."""
+    for rollup, evm in state.evms.items():
+        timestamp = get_timestamp(state, evm)
+        if evm.included or evm.has_deposits or timestamp >= evm.head.timestamp + IDLE_SECONDS:
+            state.sealed[rollup] = seal_block(evm, timestamp)
+
+
+def copy_states(state: ChainState) -> dict[RollupId, State]:
+    """Return the states of all embedded EVM rollups, because a leg can write to any in its call group (A45)."""
+    return {rollup: dict(evm.state) for rollup, evm in state.evms.items()}
+
+
+def restore_states(state: ChainState, before: Mapping[RollupId, State]) -> None:
+    """Revert all writes since `copy_states` (A32)."""
+    for rollup, old in before.items():
+        state.evms[rollup].state.clear()
+        state.evms[rollup].state.update(old)
+
+
+def has_room(state: ChainState, before: Mapping[RollupId, State]) -> bool:
+    """Return whether every rollup has room for its growth since `copy_states` (A28)."""
+    return all(state.quotas.has_room(key, old, find_writes(old, state.evms[key].state)) for key, old in before.items())
+
+
+def record_growth(state: ChainState, before: Mapping[RollupId, State]) -> None:
+    """Add each rollup's growth since `copy_states` to its size (A28)."""
+    for rollup, old in before.items():
+        state.quotas.sizes[rollup] += measure_change(old, find_writes(old, state.evms[rollup].state))

@@ -1,0 +1,115 @@
+"""The accounts and the blocks of one EVM rollup (A33)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+import rlp
+from eth_hash.auto import keccak
+
+from sequencer_spec.evm_blocks import Header, Receipt, SealedBlock, compute_base_fee, decode_header, make_header
+from sequencer_spec.execution.vm import State, write_all
+from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.genesis import Genesis, Rollup
+from sequencer_spec.types.inbox import MAX_FORCED_GAS, MAX_FORCED_ITEMS
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.primitives import Digest
+
+EMPTY_CODE_HASH = keccak(b"")
+
+
+class Account(NamedTuple):
+    """An Ethereum account. The defaults describe an empty one."""
+
+    nonce: int = 0
+    balance: int = 0
+    code_hash: Digest = EMPTY_CODE_HASH
+
+    def to_bytes(self) -> bytes:
+        return self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
+
+
+@dataclass(eq=False, repr=False)
+class EvmRollup:
+    """The state of one rollup, and the contents of the block that it will seal next."""
+
+    name: str
+    chain_id: int
+    parameters: Parameters
+    state: State
+    call_group: dict[int, EvmRollup] = field(default_factory=dict)
+    """The other rollups that this one can call, by chain id (A45)."""
+    included: list[Receipt] = field(default_factory=list)
+    has_deposits: bool = False
+
+    @property
+    def head(self) -> Header:
+        """The header of the latest block."""
+        return decode_header(self.read("head"))
+
+    @property
+    def base_fee(self) -> int:
+        """The base fee of the next block (A42)."""
+        return compute_base_fee(self.head, self.parameters)
+
+    def read(self, key: str) -> bytes:
+        value = self.state.get(key)
+        return value if isinstance(value, bytes) else b""
+
+    def get_account(self, address: bytes) -> Account:
+        value = self.read(f"a/{address.hex()}")
+        return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else Account()
+
+
+def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
+    """Return the parameters of a rollup's gas budget and base fee. An external rollup has its own rate (A36)."""
+    if rate := rollup.gas_per_second:
+        return replace(genesis.parameters, evm_gas_per_second=rate, evm_gas_burst=2 * rate)
+    return genesis.parameters
+
+
+def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
+    """Return a rollup that has sealed block 0 (A33, B8)."""
+    evm = EvmRollup(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), dict(rollup.state))
+    gas_limit = 3 * (evm.parameters.evm_gas_burst + evm.parameters.evm_max_item_gas)
+    if genesis.l1 is not None:
+        gas_limit += MAX_FORCED_ITEMS * MAX_FORCED_GAS
+    header = Header(
+        state_root=compute_state_root(evm.state),
+        gas_limit=gas_limit,
+        timestamp=genesis.time_ms // 1_000,
+        extra_data=genesis.chain_id[:24] + rollup.chain_id.to_bytes(8),
+    )
+    evm.state |= list_head_entries(header)
+    return evm
+
+
+def set_account(evm: EvmRollup, address: bytes, account: Account) -> None:
+    """Write an account. An empty one has no key (A33)."""
+    write_all(evm.state, {f"a/{address.hex()}": b"" if account == Account() else account.to_bytes()})
+
+
+def add_balance(evm: EvmRollup, address: bytes, wei: int) -> None:
+    """Add a positive or negative amount to an account's balance."""
+    account = evm.get_account(address)
+    set_account(evm, address, account._replace(balance=account.balance + wei))
+
+
+def increment_nonce(evm: EvmRollup, address: bytes) -> None:
+    """Consume an account's next nonce."""
+    account = evm.get_account(address)
+    set_account(evm, address, account._replace(nonce=account.nonce + 1))
+
+
+def seal_block(evm: EvmRollup, timestamp: int) -> SealedBlock:
+    """Seal the next block over the current state (A33)."""
+    receipts, evm.included, evm.has_deposits = tuple(evm.included), [], False
+    header = make_header(evm.head, receipts, timestamp, compute_state_root(evm.state), evm.parameters)
+    evm.state |= list_head_entries(header)
+    return SealedBlock(header, receipts)
+
+
+def list_head_entries(header: Header) -> State:
+    """Return the keys that record the latest block (A33)."""
+    return {"head": rlp.encode(header), f"h/{header.number % 256}": header.hash}

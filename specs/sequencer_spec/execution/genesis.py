@@ -1,0 +1,82 @@
+"""The state at height 0, and that of a rollup which starts later."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import permutations
+
+from sequencer_spec.encoding import require
+from sequencer_spec.execution.directory import Directory
+from sequencer_spec.execution.epochs import Epochs
+from sequencer_spec.execution.evm.rollup import make_evm_rollup
+from sequencer_spec.execution.fees import FeeAccounts
+from sequencer_spec.execution.inbox import Inbox
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.messages import MessageTracker
+from sequencer_spec.execution.quotas import Quotas
+from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.security.rollup import SecuredRollup
+from sequencer_spec.execution.security.uploads import Uploads
+from sequencer_spec.execution.security.validity import ValidityRollup
+from sequencer_spec.execution.staking import Staking
+from sequencer_spec.execution.state import ChainState, Environment
+from sequencer_spec.execution.vm import BlockPosition
+from sequencer_spec.state_tree import compute_state_root
+from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
+
+
+def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
+    """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A27)."""
+    require(genesis.predecessor is None, "the specification does not model inherited state (U4)")
+    rollups, accounts = make_rollup_table(genesis, environment), FeeAccounts(genesis)
+    state = ChainState(
+        environment=environment,
+        genesis=genesis,
+        rollups=rollups,
+        block=BlockPosition(0, genesis.time_ms),
+        base={},
+        evms={},
+        external_evms={},
+        secured={},
+        proven={},
+        accounts=accounts,
+        quotas=Quotas(genesis),
+        messages=MessageTracker(rollups),
+        reserves=Reserves(genesis),
+        epochs=Epochs(genesis),
+        staking=Staking(genesis),
+        inbox=Inbox(),
+        directory=Directory(genesis),
+        uploads=Uploads(accounts, genesis.parameters.upload_deposit),
+    )
+    for rollup in genesis.rollups:
+        start_rollup(state, rollup)
+    for one, other in permutations(genesis.rollups, 2):
+        if one.call_group != 0 and one.call_group == other.call_group:
+            state.evms[one.id].call_group[other.chain_id] = state.evms[other.id]
+    return state
+
+
+def make_rollup_table(genesis: Genesis, environment: Environment) -> RollupTable:
+    """Return the rollups of a directory, with each plug-in replaced by its built-in equivalent (A40, A50)."""
+    table = RollupTable.from_genesis(genesis)
+    return replace(table, vms={rollup: environment.plugins.get(vm, vm) for rollup, vm in table.vms.items()})
+
+
+def start_rollup(state: ChainState, rollup: Rollup) -> None:
+    """Create a rollup's initial state (A33, A53, W6)."""
+    state.base[rollup.id] = dict(rollup.state)
+    if not rollup.executors:
+        state.quotas.sizes.setdefault(rollup.id, 0)
+    if rollup.vm == EVM_VM and rollup.executors:
+        state.external_evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
+        state.base[rollup.id] = dict(state.external_evms[rollup.id].state)
+    elif rollup.vm == EVM_VM:
+        state.evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
+        state.base[rollup.id] = state.evms[rollup.id].state
+    if rollup.security is Security.OPTIMISTIC:
+        state.secured[rollup.id] = SecuredRollup(rollup, compute_state_root(state.base[rollup.id]))
+    elif rollup.security is Security.VALIDITY:
+        state.secured[rollup.id] = state.proven[rollup.id] = ValidityRollup(rollup, state.genesis.chain_id)
+    if rollup.is_secured:
+        state.executed[rollup.id] = []

@@ -1,0 +1,49 @@
+"""The bonds of the executors of secured rollups (W5)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from sequencer_spec.execution.staking import Stake
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.attestation import ExecutorCertificate, Verdict, VerdictAttestation
+from sequencer_spec.types.primitives import Address, RollupId
+
+
+def is_bonded(state: ChainState, account: Address) -> bool:
+    """Return whether the account has bonded at least the executor bond (W5)."""
+    return state.staking.stakes.get(account, Stake()).bonded >= state.parameters.executor_bond
+
+
+def list_accounts(state: ChainState, rollup: RollupId, seats: Iterable[int]) -> list[Address]:
+    """Return the accounts that own these seats of a secured rollup (A52)."""
+    return [state.secured[rollup].rollup.seat_accounts[seat] for seat in seats]
+
+
+def has_bonded_threshold(state: ChainState, rollup: RollupId, seats: Iterable[int]) -> bool:
+    """Return whether a threshold of these seats have bonded accounts (W5)."""
+    bonded = [account for account in list_accounts(state, rollup, seats) if is_bonded(state, account)]
+    return len(bonded) >= state.secured[rollup].rollup.executor_threshold
+
+
+def check_bonds(state: ChainState, certificate: ExecutorCertificate) -> str:
+    """Refuse a certificate of a secured rollup if too few of its signers are bonded (W5)."""
+    rollup = certificate.attestation.rollup
+    return (
+        "UNBONDED" if rollup in state.secured and not has_bonded_threshold(state, rollup, certificate.signers) else ""
+    )
+
+
+def record_signers(state: ChainState, verdict: VerdictAttestation, seats: Sequence[int]) -> None:
+    """Make the signers of a YES on a secured rollup liable for it (W5)."""
+    if verdict.rollup in state.secured and verdict.verdict is Verdict.YES:
+        state.signers[verdict.digest] = sum(1 << seat for seat in seats)
+        state.secured[verdict.rollup].make_liable(list_accounts(state, verdict.rollup, seats), state.height)
+
+
+def slash(state: ChainState, accounts: Iterable[Address], rule: str, accuser: Address | None) -> None:
+    """Take the stake of each account that still has it (W5)."""
+    for account in accounts:
+        if not state.staking.stakes[account].is_slashed:
+            offence = account, rule, state.staking.epoch, state.height
+            state.accounts.burned += state.staking.take_stake(*offence, accuser, state.fee_balances)

@@ -1,0 +1,120 @@
+"""What uploads carry: assertions of accounts, challenges and validity proofs (W8, W10, W12, Z6)."""
+
+from __future__ import annotations
+
+from sequencer_spec.encoding import DecodeError, convert, decode
+from sequencer_spec.execution.security.bonds import has_bonded_threshold, is_bonded, slash
+from sequencer_spec.execution.security.rollup import compute_chain
+from sequencer_spec.execution.security.steps import replay_step
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.attestation import Assertion
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.primitives import Address
+from sequencer_spec.types.steps import StepResult
+from sequencer_spec.types.uploads import Challenge, UploadContent, ValidityProof
+
+MAX_EXCLUSIVE_MS = 60_000
+
+
+def apply_part(state: ChainState, bundle: Bundle) -> str:
+    """Store a part and act on its upload if that is complete, or return why the part aborts (W8)."""
+    account, leg = bundle.payer, bundle.legs[0]
+    size, offset = convert(leg.operations[0].arguments, tuple[int, int])
+    reason = state.uploads.add_part(account, size, offset, leg.entries[0], state.height)
+    if reason or not state.uploads.open[account].is_complete:
+        return reason
+    try:
+        content: UploadContent = decode(state.uploads.open[account].data, UploadContent)
+    except DecodeError:
+        state.uploads.settle(account, is_refunded=False)
+        return "UPLOAD_MALFORMED"
+    if isinstance(content, ValidityProof):
+        return queue_proof(state, account, content)
+    if isinstance(content, Challenge):
+        return queue_challenge(state, account, content.assertion)
+    state.uploads.settle(account, is_refunded=True)
+    return apply_account_assertion(state, account, content.assertion)
+
+
+def queue_challenge(state: ChainState, account: Address, assertion: Assertion) -> str:
+    """Queue a challenge of an assertion that is admitted, and neither final nor dropped (W8)."""
+    secured = state.secured.get(assertion.rollup)
+    if secured is None or secured.find_target(assertion) is None:
+        state.uploads.settle(account, is_refunded=True)
+        return "UPLOAD_STALE"
+    state.uploads.enqueue(account, assertion.rollup)
+    secured.queued_challenges += 1
+    return ""
+
+
+def check_assertion(state: ChainState, assertion: Assertion) -> str:
+    """Require that the assertion continues the asserted segments of an optimistic rollup (W10)."""
+    if assertion.rollup not in state.secured:
+        return "STALE"
+    return state.secured[assertion.rollup].check_assertion(assertion, state.messages.in_flight[assertion.rollup])
+
+
+def apply_account_assertion(state: ChainState, account: Address, assertion: Assertion) -> str:
+    """Admit the assertion of a bonded account if the seats cannot assert or have not done so in time (W10)."""
+    if check_assertion(state, assertion):
+        return "UPLOAD_STALE"
+    secured = state.secured[assertion.rollup]
+    keys = [each.public_key for each in state.genesis.get_rollup(assertion.rollup).executors]
+    liable = secured.rollup.seat_accounts[keys.index(account)] if account in keys else account
+    age_ms = state.block.time_ms - secured.segments[assertion.segment].opened.time_ms
+    is_overdue = age_ms >= min(state.parameters.challenge_ms, MAX_EXCLUSIVE_MS)
+    can_seats_assert = has_bonded_threshold(state, assertion.rollup, range(len(keys)))
+    if not is_bonded(state, liable) or (can_seats_assert and not is_overdue):
+        return "UPLOAD_NOT_ALLOWED"
+    secured.admit_assertion(assertion, [liable], state.block)
+    return ""
+
+
+def verify_challenge(state: ChainState, account: Address, challenge: Challenge) -> None:
+    """Slash and drop a false assertion, or burn the deposit of a challenge that proves nothing (W12)."""
+    secured = state.secured[challenge.assertion.rollup]
+    secured.queued_challenges -= 1
+    target = secured.find_target(challenge.assertion)
+    if target is None:
+        state.uploads.settle(account, is_refunded=True)
+    elif proves_fraud(state, challenge):
+        slash(state, target.accounts, "W12", account)
+        secured.drop_assertions(challenge.assertion.segment)
+        state.uploads.settle(account, is_refunded=True)
+    else:
+        state.uploads.settle(account, is_refunded=False)
+
+
+def proves_fraud(state: ChainState, challenge: Challenge) -> bool:
+    """Return whether the step is in the segment and has another result than the asserted one (W12)."""
+    assertion, digests, index = challenge.assertion, challenge.step_digests, challenge.index
+    if compute_chain(digests) != state.secured[assertion.rollup].segments[assertion.segment].chain:
+        return False
+    if index >= len(digests) or digests[index] != challenge.step.digest:
+        return False
+    result = replay_challenged_step(state, challenge)
+    return result is not None and result != assertion.results[index]
+
+
+def replay_challenged_step(state: ChainState, challenge: Challenge) -> StepResult | None:
+    """Return the result of the step, or None if the witness is invalid (W9)."""
+    rollup, root = challenge.assertion.rollup, challenge.assertion.get_root(challenge.index)
+    if rollup not in state.external_evms:
+        return replay_step(root, challenge.witness, challenge.step, rollup, state.rollups)
+    if state.environment.replay_evm_step is None:
+        raise NotImplementedError("the result of the challenged EVM step is not given")
+    return state.environment.replay_evm_step(rollup, root, challenge.witness, challenge.step)
+
+
+def is_current(state: ChainState, proof: ValidityProof) -> bool:
+    """Return whether the proof would advance each of its rollups from a known state (Z6)."""
+    return all(each.rollup in state.proven and state.proven[each.rollup].is_current(each) for each in proof.rollups)
+
+
+def queue_proof(state: ChainState, account: Address, proof: ValidityProof) -> str:
+    """Queue a current proof for verification (Z6)."""
+    if not is_current(state, proof):
+        state.uploads.settle(account, is_refunded=True)
+        return "UPLOAD_STALE"
+    state.uploads.enqueue(account, 0)
+    return ""

@@ -1,0 +1,219 @@
+"""The state of execution. Its methods only read it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from sequencer_spec import item_checks
+from sequencer_spec.evm_blocks import SealedBlock
+from sequencer_spec.execution.claims import Assignment
+from sequencer_spec.execution.directory import Directory
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.epochs import Epochs
+from sequencer_spec.execution.evm.rollup import EvmRollup
+from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
+from sequencer_spec.execution.fees import FeeAccounts
+from sequencer_spec.execution.inbox import Inbox
+from sequencer_spec.execution.legs import RollupTable
+from sequencer_spec.execution.messages import MessageTracker
+from sequencer_spec.execution.quotas import Quotas
+from sequencer_spec.execution.reserves import Reserves
+from sequencer_spec.execution.security.rollup import SecuredRollup
+from sequencer_spec.execution.security.uploads import Uploads
+from sequencer_spec.execution.security.validity import ValidityRollup
+from sequencer_spec.execution.staking import Staking
+from sequencer_spec.execution.vm import BlockPosition, State, write_all
+from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.types.attestation import RootAttestation
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.committee import Committee
+from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.item import CheckedItem
+from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.parameters import Parameters
+from sequencer_spec.types.primitives import Address, Digest, Height, RollupId
+from sequencer_spec.types.steps import Step, StepResult
+
+
+@dataclass(frozen=True)
+class Environment:
+    """What the specification takes from outside. A test vector supplies only `run_code`."""
+
+    run_code: RunCode = refuse_code
+    """Gives the result of the EVM code that a transaction runs."""
+    replay_evm_step: Callable[[RollupId, Digest, Sequence[bytes], Step], StepResult | None] | None = None
+    """Gives the result of a challenged EVM step, whose reads are those of a particular engine (W9)."""
+    check_plaintext: Callable[[bytes, Bundle, Genesis], CheckedItem] = item_checks.check_plaintext
+    """The stateless checks of a plaintext (H5), which a simulation with other signatures replaces."""
+    plugins: Mapping[str, str] = field(default_factory=dict)
+    """For each plug-in, the built-in VM that has the same operations (A40)."""
+
+
+class Decision(NamedTuple):
+    """The final outcome of an admitted item."""
+
+    item_id: Digest
+    ordered_height: Height
+    ordered_index: int
+    status: Status
+    reason: str
+    fee: int
+
+
+class GasDebt(NamedTuple):
+    """What a gas budget lacked at the time of its last use (A34)."""
+
+    debt: int = 0
+    time_ms: int = 0
+
+
+class ExecutedStep(NamedTuple):
+    """A step, the true state before it and its true result (W2)."""
+
+    step: Step
+    before: State
+    result: StepResult
+
+
+@dataclass(eq=False, repr=False)
+class ChainState:
+    """What a node knows that executes every rollup. No outcome depends on the state of an external one."""
+
+    environment: Environment
+    genesis: Genesis
+    """Its rollups are those of the current directory (A50)."""
+    rollups: RollupTable
+    block: BlockPosition
+    """The latest block that has begun."""
+
+    # The rollups
+    base: dict[RollupId, State]
+    """Each rollup's state before the first of `entries`."""
+    evms: dict[RollupId, EvmRollup]
+    """The embedded EVM rollups, which write directly to their states in `base`."""
+    external_evms: dict[RollupId, EvmRollup]
+    """Each external EVM rollup at block 0."""
+    secured: dict[RollupId, SecuredRollup]
+    proven: dict[RollupId, ValidityRollup]
+    """The validity rollups among the secured ones."""
+
+    # The system state
+    accounts: FeeAccounts
+    quotas: Quotas
+    messages: MessageTracker
+    reserves: Reserves
+    epochs: Epochs
+    staking: Staking
+    inbox: Inbox
+    directory: Directory
+    uploads: Uploads
+    gas: dict[int, GasDebt] = field(default_factory=dict)
+    """The gas budgets that have been used (A34)."""
+    bridge: State = field(default_factory=dict)
+    """The exit addresses and the root of the latest ether tree, by system key (S5, S7)."""
+    suspended: dict[RollupId, Height] = field(default_factory=dict)
+    changed: dict[RollupId, Height] = field(default_factory=dict)
+    """The latest height at which each external rollup changed (A49)."""
+    roots: dict[RollupId, RootAttestation] = field(default_factory=dict)
+    """The latest certified roots of each external rollup."""
+    signers: dict[Digest, int] = field(default_factory=dict)
+    """The seats that certified each YES on an undecided bundle, by the digest of the attestation (W5)."""
+
+    # The log
+    entries: list[LogEntry] = field(default_factory=list)
+    """The admitted items in log order, starting at the oldest unresolved one."""
+    committed: dict[Digest, Height] = field(default_factory=dict)
+    outcome_counts: Counter[Height] = field(default_factory=Counter)
+    claims: Assignment | None = None
+    """The claims of the latest closing block."""
+
+    # The results of the latest block
+    items: list[tuple[bytes, CheckedItem]] = field(default_factory=list)
+    """Its items, including its plaintexts (H8) and the entries of its INBOX item (B4)."""
+    decisions: list[Decision] = field(default_factory=list)
+    """In the order in which they were made."""
+    decided: list[LogEntry] = field(default_factory=list)
+    """The items to which those decisions refer."""
+    published: list[tuple[RollupId, Address, bytes]] = field(default_factory=list)
+    """The (rollup, signer, entry) of its data entries, in order (A23)."""
+    sealed: dict[RollupId, SealedBlock] = field(default_factory=dict)
+    """The last block that each embedded EVM rollup sealed in it."""
+    claims_root: Digest = ZERO_DIGEST
+    """Zero unless the block closes its epoch."""
+
+    # What only executors know
+    frozen: dict[RollupId, Digest] = field(default_factory=dict)
+    """Rollups whose executors certified a false YES, each with the first bundle that committed on one (A12)."""
+    false_verdicts: list[tuple[Digest, RollupId]] = field(default_factory=list)
+    """The (bundle id, rollup) of each certified verdict that differs from the result of running the legs."""
+    executed: dict[RollupId, list[ExecutedStep]] = field(default_factory=dict)
+    """The steps of each secured rollup."""
+
+    @property
+    def height(self) -> Height:
+        return self.block.height
+
+    @property
+    def parameters(self) -> Parameters:
+        return self.genesis.parameters
+
+    @property
+    def committee(self) -> Committee:
+        return self.epochs.committees[self.epochs.current]
+
+    @property
+    def fee_balances(self) -> dict[Address, int]:
+        return self.accounts.fee_balances
+
+    @property
+    def sequences(self) -> dict[tuple[Address, int], int]:
+        return self.accounts.sequences
+
+    @property
+    def undecided(self) -> list[LogEntry]:
+        """The undecided items, in log order."""
+        return [entry for entry in self.entries if entry.is_undecided]
+
+    @property
+    def states(self) -> dict[RollupId, State]:
+        """The resolved state of every rollup (A11)."""
+        return {rollup: self.get_state(rollup, None) for rollup in self.base}
+
+    @property
+    def system_state(self) -> State:
+        """The state of namespace 0 (objects.md, "Exec root")."""
+        state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
+        state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
+        state |= self.inbox.entries | self.directory.entries | self.uploads.entries
+        state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
+        state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
+        state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
+        state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
+        state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}
+        for budget, (debt, time_ms) in self.gas.items():
+            state |= {f"gas/{budget}/debt": debt, f"gas/{budget}/time": time_ms}
+        for secured in self.secured.values():
+            state |= secured.entries
+        return {key: value for key, value in state.items() if value}
+
+    def get_state(self, rollup: RollupId, before: LogEntry | None) -> State:
+        """Return a copy of a rollup's resolved state just before an item, or at the end of the log (A11)."""
+        state = dict(self.base[rollup])
+        for entry in self.entries:
+            if entry is before:
+                break
+            if entry.writes is not None:
+                write_all(state, entry.writes.get(rollup, {}))
+        return state
+
+    def get_resolved_height(self, rollup: RollupId) -> Height:
+        """Return the highest height up to which all items on the rollup are decided (A11)."""
+        waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
+        return min(waiting) - 1 if waiting else self.height
+
+    def get_evm(self, chain_id: int) -> EvmRollup:
+        """Return the embedded EVM rollup with this chain id."""
+        return next(evm for evm in self.evms.values() if evm.chain_id == chain_id)

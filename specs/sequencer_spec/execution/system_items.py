@@ -1,0 +1,141 @@
+"""System items and accusations, which change only the system state (A27, A28, K3)."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from sequencer_spec.execution import directory, staking
+from sequencer_spec.execution.admission import admit, check_admission, compute_max_fee
+from sequencer_spec.execution.decisions import decide, get_result
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure, measure_growth
+from sequencer_spec.execution.legs import RollupTable, run_legs
+from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
+from sequencer_spec.execution.security.challenges import apply_part
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.vm import Revert, State
+from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.outcome import ItemResult, Status
+from sequencer_spec.types.primitives import Address
+from sequencer_spec.types.staking import Accusation
+
+_SYSTEM_TABLE = RollupTable({}, {SYSTEM: "system"}, frozenset())
+
+
+@dataclass
+class Draft:
+    """A copy of the parts of the system state that an operation can change. An abort discards it."""
+
+    fee_balances: dict[Address, int]
+    staking: staking.Staking
+    directory: directory.Directory
+    bridge: State
+    burned: int = 0
+    """What the operation burns, apart from its fee."""
+
+
+def make_draft(state: ChainState) -> Draft:
+    """Return a draft without changes."""
+    return Draft(dict(state.fee_balances), state.staking.copy(), state.directory.copy(), dict(state.bridge))
+
+
+def apply_system_item(state: ChainState, entry: LogEntry, bundle: Bundle) -> ItemResult:
+    """Admit a system item like any bundle, and decide it at its position (A27)."""
+    entry.held_fee = compute_max_fee(state, entry, bundle)
+    if rejection := check_admission(state, entry, bundle):
+        return get_result(state, entry, rejection)
+    admit(state, entry, bundle)
+    draft = make_draft(state)
+    if failure := run_system_leg(state, draft, bundle):
+        reason = f"NO:system:{failure}"
+    else:
+        reason = pay_for_draft(state, draft, entry, bundle)
+    if not reason and bundle.is_upload:
+        reason = apply_part(state, bundle)
+    decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+    return get_result(state, entry)
+
+
+def run_system_leg(state: ChainState, draft: Draft, bundle: Bundle) -> str:
+    """Run the leg on the draft, and return `<code>@<path>` if it fails (A27)."""
+    leg, operation = bundle.legs[0], bundle.legs[0].operations[0]
+    if operation.name not in (*staking.OPERATIONS, *directory.OPERATIONS):
+        return run_on_fee_balances(state, draft, bundle)
+    if failure := run_on_fee_balances(state, draft, replace(bundle, legs=(replace(leg, operations=()),))):
+        return failure  # A condition is false.
+    balances, system = draft.fee_balances, state.system_state
+    try:
+        if operation.name in staking.OPERATIONS:
+            draft.burned = draft.staking.run(operation, leg.signer, balances, state.block, system)
+        else:
+            draft.burned = draft.directory.run(operation, leg.signer, balances, state.epochs.current, system)
+    except Revert as revert:
+        return f"{revert}@legs[0].operations[0]"
+    return ""
+
+
+def run_on_fee_balances(state: ChainState, draft: Draft, bundle: Bundle) -> str:
+    """Run the conditions and the operation in the VM `system`, whose keys are hex addresses (A27, S7)."""
+    balances: State = {address.hex(): amount for address, amount in draft.fee_balances.items() if amount}
+    run = run_legs(bundle, SYSTEM, balances, {}, _SYSTEM_TABLE, state.block)
+    for key, value in run.writes.items():
+        if key.startswith("exit/"):
+            draft.bridge[key] = value
+        else:
+            draft.fee_balances[bytes.fromhex(key)] = int(value)
+    return run.rejection
+
+
+def pay_for_draft(state: ChainState, draft: Draft, entry: LogEntry, bundle: Bundle) -> str:
+    """Keep the draft and set the state fee, or return why its growth aborts the item (A28, B8)."""
+    growth = measure_draft(state, draft, entry.held_fee)
+    if not entry.is_forced:
+        if growth > state.quotas.get_room(SYSTEM) and not is_exit(state, bundle):
+            return "STATE_FULL"
+        if draft.fee_balances[bundle.payer] < state.parameters.fee_per_state_byte * growth:
+            return "STATE_UNFUNDED"
+        entry.state_fee = state.parameters.fee_per_state_byte * growth
+    keep_draft(state, draft, growth)
+    return ""
+
+
+def measure_draft(state: ChainState, draft: Draft, fee: int) -> int:
+    """Return the growth of the system state, in which the item's `fee` already counts as burned (A28)."""
+    funded = [each for each, amount in draft.fee_balances.items() if amount and not state.fee_balances.get(each)]
+    return (
+        FEE_BALANCE_BYTES * len(funded)
+        + measure_growth(state.staking.entries, draft.staking.entries)
+        + measure_growth(state.directory.entries, draft.directory.entries)
+        + measure_growth({"burned": state.accounts.burned + fee}, {"burned": draft.burned})
+        + (measure(draft.bridge) - measure(state.bridge))
+    )
+
+
+def is_exit(state: ChainState, bundle: Bundle) -> bool:
+    """Return whether the growth of a system item needs no room (A28)."""
+    operation = bundle.legs[0].operations[0]
+    if operation.name == "set_executor":
+        return state.directory.is_first_change(operation)
+    if operation.name == "set_keys":
+        validator = state.staking.validators.get(bundle.payer)
+        return validator is not None and state.staking.keys[staking.list_keys(validator)[0]].end_epoch > 0
+    return operation.name in EXIT_OPERATIONS
+
+
+def keep_draft(state: ChainState, draft: Draft, growth: int) -> None:
+    """Make the draft part of the system state."""
+    state.accounts.fee_balances, state.staking = draft.fee_balances, draft.staking
+    state.directory, state.bridge = draft.directory, draft.bridge
+    state.accounts.burned += draft.burned
+    state.quotas.sizes[SYSTEM] += growth
+
+
+def apply_accusation(state: ChainState, accusation: Accusation) -> str:
+    """Slash without a fee and regardless of the state's size, or return why the item is inadmissible (K3)."""
+    draft = make_draft(state)
+    try:
+        draft.burned = draft.staking.slash(accusation, draft.fee_balances, state.block, state.system_state)
+    except Revert as revert:
+        return "DUPLICATE" if str(revert) == "SLASHED" else "STALE"
+    keep_draft(state, draft, measure_draft(state, draft, fee=0))
+    return ""

@@ -1,0 +1,55 @@
+"""The bound on how long a pending item blocks others, and its price (A25)."""
+
+from __future__ import annotations
+
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.limits import list_backlog, list_partners, list_reached_limits
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.primitives import RollupId
+
+FREE_HEIGHTS = 3
+FREE_KEYS = 8
+KEYS_PER_ROLLUP = 256
+
+
+def waits_elsewhere(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
+    """Return whether the item can wait for anything but the rollup's own executors (A25)."""
+    is_embedded = rollup not in state.rollups.external
+    has_deps = entry.bundle is not None and len(entry.bundle.deps) > 0
+    return is_embedded or has_deps or len(entry.evm_rollups) > 0 or len(list_partners(state, entry, rollup)) > 0
+
+
+def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
+    """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
+    backlog = list_backlog(state, entry, rollup)
+    if list_reached_limits(backlog, rollup, (state.parameters.max_pending_items_per_rollup + 1) // 2):
+        return True
+    if entry.is_joint and (entry.pending_deps or len(list_partners(state, entry, rollup)) > 1):
+        taken_slots = sum(1 for other in backlog if other.is_joint)
+        return 4 * taken_slots >= state.parameters.max_joint_bundles_per_rollup
+    return False
+
+
+def bound_blocking(state: ChainState, entry: LogEntry) -> None:
+    """Lower the deadlines of a new pending item and of the items that block it (A25, A48)."""
+    limit = state.height + state.genesis.blocking_heights
+    for rollup in entry.rollups:
+        for parent in entry.parents[rollup]:
+            if waits_elsewhere(state, parent, rollup):
+                parent.limit_deadline(limit)
+        if is_congested(state, entry, rollup) and waits_elsewhere(state, entry, rollup):
+            entry.limit_deadline(limit)
+    if entry.evm_rollups:
+        entry.limit_deadline(limit)
+
+
+def compute_key_fee(state: ChainState, entry: LogEntry, heights: int) -> int:
+    """Return the fee for holding a bundle's keys for this many heights beyond the free ones (A25)."""
+    assert entry.bundle is not None
+    blocking_limit = state.genesis.blocking_heights
+    held = {rollup: access for rollup, access in entry.access.items() if waits_elsewhere(state, entry, rollup)}
+    k = sum(KEYS_PER_ROLLUP if access is None else len(access) for access in held.values())
+    t = min(max(heights, 0), blocking_limit)
+    t1 = t if entry.needs_executors or entry.bundle.deps else 0
+    t2 = t if all(entry.has_resolved_parents(rollup) for rollup in held) else blocking_limit
+    return state.parameters.fee_per_key_height * (min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2)
