@@ -6,9 +6,11 @@ from collections.abc import Sequence
 
 from sequencer_spec.claims import SumNode
 from sequencer_spec.encoding import decode
+from sequencer_spec.execution.block import admit_encrypted_bundles, apply_items, begin_block, end_block
 from sequencer_spec.execution.commitment import compute_commitment, list_execution_entries
 from sequencer_spec.execution.decryption import Decryption
-from sequencer_spec.execution.security.interpreter import SecuredInterpreter
+from sequencer_spec.execution.genesis import make_genesis_state
+from sequencer_spec.execution.state import Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
@@ -28,7 +30,7 @@ class Ledger:
     """The state after the executed blocks."""
 
     def __init__(self, genesis: Genesis) -> None:
-        self._state = SecuredInterpreter(genesis)
+        self._state = make_genesis_state(genesis, Environment())
         self.commitments: list[Commitment] = [compute_commitment(self._state, genesis.header, ZERO_DIGEST)]
         self.outcomes: list[list[OutcomeLeaf]] = [[]]
         self._committees = dict(self._state.epochs.committees)
@@ -39,13 +41,13 @@ class Ledger:
         items = [item for batch in block.batches for item in decode_payload(batch.payload)]
         self._items = [(item, check_item(item, self._state.genesis)) for item in items]
         position = BlockPosition(header.height, header.time_ms, header.is_closing, header.view, header.parent_view)
-        self._state.begin_block(position)
-        return self._state.admit_encrypted(self._items)
+        begin_block(self._state, position)
+        return admit_encrypted_bundles(self._state, self._items)
 
     def finish(self, decryption: Decryption, shares: Sequence[ValidatorShares]) -> Commitment:
         """Execute the rest of the block that has begun."""
-        self._state.apply_items(self._items, decryption, shares)
-        self._state.end_block()
+        apply_items(self._state, self._items, decryption, shares)
+        end_block(self._state)
         self._committees |= self._state.epochs.committees
         self.commitments.append(compute_commitment(self._state, self._header, self.commitments[-1].digest))
         self.outcomes.append(
