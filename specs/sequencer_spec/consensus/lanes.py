@@ -1,6 +1,7 @@
 """One validator's copy of all lanes (L1-L8, P2).
 
-The model has unbounded memory, so it omits the limits in bytes. It sends each request once and does not rank its peers.
+The model has unbounded memory, so it omits the limits in bytes, except that of the reorder buffer.
+It sends each request once and does not rank its peers.
 """
 
 from __future__ import annotations
@@ -172,9 +173,15 @@ class Lanes:
             lane.is_forked = True
         elif self.may_extend(lane, batch):
             self.host.disk.batches[batch.digest] = batch
-        elif len(lane.buffer) < MAX_BUFFERED_BATCHES:
+        elif self.may_buffer(lane, batch):
             lane.buffer[batch.digest] = batch
         self.extend_chains()
+
+    def may_buffer(self, lane: Lane, batch: Batch) -> bool:
+        """Return whether the reorder buffer can take a batch and leave room for one of maximum size (L3)."""
+        size = sum(len(each.payload) for each in (*lane.buffer.values(), batch))
+        has_room = size + self.parameters.max_batch_bytes <= (64 << 20) // len(self.lanes)
+        return has_room and len(lane.buffer) < MAX_BUFFERED_BATCHES
 
     def on_batches(self, response: Batches) -> None:
         """Store the requested part of a response, if all of that part is valid (L6)."""

@@ -48,7 +48,7 @@ def list_execution_entries(state: ChainState) -> list[ExecutionEntry]:
             roots = (certified.state_root, certified.receipt_root, certified.outbox_root)
             entries.append(ExecutionEntry(rollup.id, certified.resolved_height, *roots))
         else:
-            initial = dict(state.external_evms.get(rollup.id, rollup).state)
+            initial = state.inherited.get(rollup.id, dict(state.external_evms.get(rollup.id, rollup).state))
             entries.append(ExecutionEntry(rollup.id, 0, compute_state_root(initial), EMPTY_ROOT, EMPTY_ROOT))
     return entries
 

@@ -27,7 +27,12 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
 
 def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
     """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A27)."""
-    require(genesis.predecessor is None, "the specification does not model inherited state (U4)")
+    require(genesis.predecessor is None, "a continuation needs its inherited state (U4)")
+    return make_declared_state(genesis, environment)
+
+
+def make_declared_state(genesis: Genesis, environment: Environment) -> ChainState:
+    """Return the state that the genesis itself declares, to which a continuation adds what it inherits."""
     rollups, accounts = make_rollup_table(genesis, environment), FeeAccounts(genesis)
     state = ChainState(
         environment=environment,
@@ -45,7 +50,7 @@ def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState
         reserves=Reserves(genesis),
         epochs=Epochs(genesis),
         staking=Staking(genesis),
-        inbox=Inbox(),
+        inbox=Inbox(genesis.l1.first_epoch if genesis.l1 else 0),
         directory=Directory(genesis),
         uploads=Uploads(accounts, genesis.parameters.upload_deposit),
     )

@@ -14,17 +14,18 @@ WITHDRAWN_BYTES = 82
 class Inbox:
     """The executed prefix of the inbox, and what its entries have reported."""
 
-    def __init__(self) -> None:
+    def __init__(self, first_epoch: int) -> None:
+        self._first_epoch = first_epoch
         self.count, self.hash, self.deposited = 0, ZERO_DIGEST, 0
         self._height = 0
         """The height of the latest block that admitted a segment."""
-        self._reported: dict[str, int] = {}
+        self.reported: dict[str, int] = {}
 
     @property
     def entries(self) -> State:
         """The keys of the system state, where zero stands for an absent key."""
         position: State = {"inbox_count": self.count, "inbox_hash": self.hash if self.count else 0}
-        return {**position, "ether_deposited": self.deposited, **self._reported}
+        return {**position, "ether_deposited": self.deposited, **self.reported}
 
     def admit(self, body: InboxBody, committee: Committee, height: int) -> str:
         """Advance by a segment, or return why its item is inadmissible (B4)."""
@@ -49,14 +50,16 @@ class Inbox:
         if entry[0] == DEPOSIT:
             return self.withdraw(entry[1:21], listed.message.amount)
         if entry[0] == CHECKPOINT:
-            self._reported["anchored_epochs"] = min(int.from_bytes(entry[1:9]) + 1, U64_MAX)
-            self._reported["anchored_height"] = int.from_bytes(entry[9:])
+            epoch = int.from_bytes(entry[1:9]) - self._first_epoch
+            if epoch >= 0:  # Any other checkpoint is that of a predecessor (U5).
+                self.reported["anchored_epochs"] = min(epoch + 1, U64_MAX)
+                self.reported["anchored_height"] = int.from_bytes(entry[9:])
         else:
-            self._reported["bridge_frozen"] = 1
+            self.reported["bridge_frozen"] = 1
         return 0
 
     def withdraw(self, payee: bytes, gwei: int) -> int:
         """Add to what the system state owes an L1 address, and return the growth of the state (B5, W7)."""
-        before = self._reported.get(key := f"withdrawn/{payee.hex()}", 0)
-        self._reported[key] = before + gwei
+        before = self.reported.get(key := f"withdrawn/{payee.hex()}", 0)
+        self.reported[key] = before + gwei
         return WITHDRAWN_BYTES if gwei and not before else 0

@@ -70,11 +70,12 @@ class Ledger:
         return BridgeState(*tree, *self.inbox)
 
     def take_snapshot(self) -> Snapshot:
-        """Return the snapshot of a chain that has only embedded rollups and fewer than 1,024 blocks."""
+        """Return the snapshot of a chain that has no pending items and fewer than 1,024 blocks."""
         states = {0: self._state.system_state, **self._state.states}
+        chunks = {key: split_chunks(list_in_tree_order(state)) for key, state in states.items()}
         namespaces = tuple(
-            Namespace(namespace, height, receipts, outbox, split_chunks(list_in_tree_order(states[namespace])))
-            for namespace, height, _, receipts, outbox in list_execution_entries(self._state)
+            Namespace(key, height, receipts, outbox, root if key in self._state.rollups.external else chunks[key])
+            for key, height, root, receipts, outbox in list_execution_entries(self._state)
         )
         decided = tuple(zip(self.commitments, map(split_chunks, self.outcomes), strict=True))
         return Snapshot(self.commitments[-1].digest, decided, namespaces, ())

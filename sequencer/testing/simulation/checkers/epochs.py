@@ -16,6 +16,7 @@ from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
     PersistBlock,
+    PersistEpoch,
     PersistEpochChange,
     PersistVote,
     Send,
@@ -123,6 +124,10 @@ class EpochChecker(Observer):
                 self._history.report("I21", record.number, node.index, detail)
         if durable.epoch > len(durable.epoch_changes):
             self._history.report("I21", durable.epoch, node.index, "discarded a vote log before its epoch change")
+        elif durable.epoch and PersistEpoch(durable.epoch) in records and not node.store.is_corrupted:
+            closing = durable.epoch_changes[durable.epoch - 1].commitment
+            if durable.height < closing.height:
+                self._history.report("I21", durable.epoch, node.index, "discarded a vote log before its closing block")
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         state = self._states[node.index]

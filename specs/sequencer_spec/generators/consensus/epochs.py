@@ -28,6 +28,10 @@ def _notarize_closing(s: Scenario) -> BlockHeader:
 
 
 def _add_closing_blocks(suite: Suite) -> None:
+    s = suite.case("A validator that cannot reach its L1 votes and proposes", "B7.1", leads=2, has_l1=True)
+    s.propose(block := s.block(1)).expect("notarize").certify(NOTARIZE, block).expect("finalize").wait(500)
+    assert s.own_block.parent_view == 1
+
     for subject, offset_ms, flags, vote in (
         ("A block at the closing time with the closing flag", 0, FLAG_CLOSING, "notarize"),
         ("A block at the closing time without the closing flag", 0, 0, "nullify"),

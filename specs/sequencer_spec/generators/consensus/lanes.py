@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import HAVE_RECORD, Record
+from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
 from sequencer_spec.generators.samples import fill
@@ -89,6 +90,12 @@ def _add_pushes(suite: Suite) -> None:
 
     s = suite.negative("A batch behind a gap is stored and announced only after its parent", "L3.1 L4.2")
     s.push((lane := s.chain(s.a, 2))[1]).wait(300).expect(stored=None).push(lane[0]).expect_after(12, "have")
+
+    name, limit = "A batch is not buffered if that leaves no room for a parent of maximum size", (1 << 20) - 1_024
+    s = suite.negative(name, "L3.2", powers=(1,) * 64, max_batch_bytes=limit)
+    parent = s.batch(s.a)
+    s.push(s.batch(s.a, parent, encode([bytes(2_000)])), parent)
+    assert len(s.result["stored"]) == 1
 
     s = suite.negative("A batch that names another parent than the held one is not stored", "L3.1 L4.2")
     s.push(s.batch(s.a), s.chain(s.a, 2, item_count=1)[1]).expect(stored=None).wait(12)

@@ -16,6 +16,7 @@ from sequencer_spec.encoding import encode
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate, write_message
+from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
@@ -25,15 +26,16 @@ from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 
-def make_genesis(powers: Sequence[int] = (1, 1, 1, 1), **parameters: Any) -> Genesis:
+def make_genesis(powers: Sequence[int] = (1, 1, 1, 1), has_l1: bool = False, **parameters: Any) -> Genesis:
     """Return a genesis with one rollup and one funded account."""
-    return replace(
+    genesis = replace(
         samples.GENESIS,
         validators=samples.list_validators(*powers),
         rollups=samples.GENESIS.rollups[:1],
         fee_balances=((samples.ALICE, 10**9),),
         parameters=Parameters(**parameters),
     )
+    return add_l1(genesis) if has_l1 else genesis
 
 
 class Scenario:

@@ -236,6 +236,13 @@ def _add_restarts(suite: Suite) -> None:
     s.boot([Record(NULLIFY, 0, 3, ZERO_DIGEST)]).expect(view=3)
     s.propose(block := s.block(1)).expect().certify(NOTARIZE, block).expect(view=3)
 
+    for order, views in (("first", (5, 2, 3)), ("middle", (2, 5, 3)), ("last", (2, 3, 5))):
+        s = suite.negative(
+            f"The highest of several logged views is the floor, if it is logged {order}", "R1.1", leads=8
+        )
+        s.boot([Record(NULLIFY, 0, view, ZERO_DIGEST) for view in views]).expect(view=5)
+        s.certify(NOTARIZE, s.block(3)).expect(view=5)
+
     s = suite.negative("A logged finalize vote is resent instead of a nullify vote", "R1.2 V11.5 X3.1")
     s.boot([Record(FINALIZE, 0, 1, s.block(1).digest)]).expect_after(1400, "finalize").expect_after(1500, "finalize")
 
@@ -252,6 +259,10 @@ def _add_restarts(suite: Suite) -> None:
 
     s = suite.negative("A certificate with an own vote that is not logged ends signing", "D3.1")
     s.receive(s.a, s.certificate(NULLIFY, 1, [s.a, s.b, s.me])).expect(observer=True).propose(s.block(2)).expect()
+
+    s = suite.negative("A certificate with an own vote for another digest than the logged one ends signing", "D3.1")
+    other = s.certificate(NOTARIZE, s.block(1, time_ms=s.root.time_ms + 2), [s.a, s.b, s.me])
+    s.propose(s.block(1)).expect("notarize").receive(s.a, other).expect(observer=True)
 
     s = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")
     s.commit(s.batch(s.me)).expect(observer=True).propose(s.block(2)).expect()

@@ -126,6 +126,16 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
 
 
+@EXTERNAL.case("a re-evaluation that leaves a bundle undecided has no effect", "A11.4 A8.11")
+def _(s: Scenario) -> None:
+    first = s.hold()
+    second = s.bundle(leg(ALPHA, op("add", "kv/a", 5)), put(DELTA, "kv/b"), at=3)
+    s.advance()
+    s.yes(first)
+    s.advance()
+    s.yes(second)
+
+
 @EXTERNAL.case("a certified NO aborts the embedded leg", "A8.2 A11.2 A17.2")
 def _(s: Scenario) -> None:
     bundle = s.bundle(fail(DELTA), put(ALPHA), expect=f"NO:delta:{DIFFER}")

@@ -84,7 +84,7 @@ def _sign_for_l1() -> Rows:
     s.expect("commitment_certificate 2 to 0 1 2", "l1_vote 0 * to 0 1 2", epoch=0)
     s.step(connect=2).expect("commitment_certificate 2 to 2", "l1_vote 0 * to 2")
     s.receive(1, n.make_l1_vote(1)).expect("commitment_certificate 2 to 0 1 2", epoch=1)
-    yield "The L1 vote follows the closing certificate, and both are repeated after a HELLO", "E5.1 E5.2", s
+    yield "The L1 vote follows the closing certificate, and both are repeated after a HELLO", "E5.1 E5.2 B7.1", s
 
     s = _start(n, "l1_vote").finalize(*blocks).receive(0, n.certify_height(2, exec_root=fill(9)))
     yield "A certificate for another closing commitment gets no L1 vote", "E5.1", s.expect(alarm=True)

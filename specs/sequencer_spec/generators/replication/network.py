@@ -21,6 +21,7 @@ from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Tip, compute
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.encryption import ValidatorShares, pad
 from sequencer_spec.types.epoch_change import EpochChange
+from sequencer_spec.types.genesis import Rollup
 from sequencer_spec.types.l1 import L1Config, L1Vote, compute_l1_checkpoint_digest, sign_l1_digest
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.vote import Certificate, VoteKind
@@ -40,7 +41,7 @@ def get_l1_key(validator: int) -> bytes:
 class Network:
     """Four validators with two stake units each. Alice owns v0 and Bob v1. All batches are in the lane of v0."""
 
-    def __init__(self, has_l1: bool = False, **parameters: Any) -> None:
+    def __init__(self, has_l1: bool = False, rollups: Sequence[Rollup] = (), **parameters: Any) -> None:
         validators = tuple(
             replace(
                 each,
@@ -54,7 +55,7 @@ class Network:
             samples.GENESIS,
             time_ms=1_800_000_000_000,
             validators=validators,
-            rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)),),
+            rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)), *rollups),
             fee_balances=tuple(sorted([(ALICE, 10**9), (BOB, 10**9)])),
             parameters=Parameters(**parameters),
             l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,

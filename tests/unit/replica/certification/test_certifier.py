@@ -319,3 +319,12 @@ def test_I11_digests_loaded_from_the_vote_log_are_limited(monkeypatch: pytest.Mo
 def test_I11_signed_digest_limit_matches_the_vote_log_limits() -> None:
     """Consensus cannot import the store, so this test keeps the constants consistent."""
     assert certifier.MAX_LOGGED_DIGESTS == certifier.MAX_OWN_DIGESTS + MAX_CARRIED_PER_KIND + MAX_SEGMENT_RECORDS
+
+
+@pytest.mark.parametrize(("label", "voted"), [("", [2]), ("other", [])])
+def test_E2_only_a_certifier_without_an_alarm_gets_its_key_back_in_a_new_epoch(label: str, voted: list[int]) -> None:
+    harness = CertifierHarness().execute(1)
+    for peer in (1, 2, 3):
+        harness.vote(peer, 1, label)
+    harness.core.start_epoch(GROUP.committee, 0, make_signer(0), 1)
+    assert harness.execute(2).voted == voted

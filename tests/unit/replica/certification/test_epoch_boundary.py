@@ -15,8 +15,11 @@ from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.host.peer_messages import EpochChanges, GetSnapshot, Hello
 from sequencer.protocol.host.recovery import EMPTY_RECOVERY
+from sequencer.protocol.light import follower
+from sequencer.protocol.primitives import Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.signing import SignatureKind
+from sequencer.replica.replica import Replica
 from sequencer.replica.snapshot_installer import restore_fetched
 from sequencer.replica.sync import servers
 from sequencer.replica.sync.state_sync import FetchedSnapshot
@@ -93,6 +96,21 @@ def test_E6_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored
     late.handle(3, events.MessageReceived(0, EpochChanges((first, forged))))
     assert [ban.peer for ban in late.find(3, out.BanPeer)] == [0]
     assert (late.disks[3].epoch_changes, late.replicas[3].committee.epoch) == ([first], 0)
+
+
+def test_E6_change_that_has_left_the_memory_is_verified_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    ahead, late = ReplicaCluster(GENESIS), ReplicaCluster(GENESIS, (3,))
+    run_to_epoch(ahead, 2)
+    first, second = ahead.disks[0].epoch_changes
+    forged = replace(first, certificate=replace(first.certificate, signatures=(INVALID_SIGNATURE,) * 3))
+    monkeypatch.setattr(follower, "MAX_RECENT_EPOCHS", 1)
+    replica = Replica(late.replicas[3].config, replace(EMPTY_RECOVERY, epoch_changes=(first, second)))
+    now = Instant(0, GENESIS.time_ms)
+    replica.start(now)
+    assert replica.follower.get_change(0) is None
+    for change, banned in ((forged, [0]), (first, [])):
+        effects = replica.handle(events.MessageReceived(0, EpochChanges((change,))), now)
+        assert [each.peer for each in effects if isinstance(each, out.BanPeer)] == banned
 
 
 def test_E6_peer_is_greeted_on_entering_an_epoch_and_once_more_when_it_arrives() -> None:
