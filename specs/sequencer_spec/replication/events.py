@@ -7,9 +7,9 @@ from typing import Any
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.checkpoints import is_checkpoint
-from sequencer_spec.consensus.validator import PROTOCOL_VERSION
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.evidence import compute_evidence_id
+from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.replication import block_sync, epochs, inbox, shares, state_sync
 from sequencer_spec.replication.node import Node
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, sign

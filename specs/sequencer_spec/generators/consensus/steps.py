@@ -5,7 +5,8 @@ from __future__ import annotations
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import EPOCH, Disk, Host, Record
 from sequencer_spec.consensus.spam import ExecutedItem
-from sequencer_spec.consensus.validator import PROTOCOL_VERSION, ExecutionResult, Validator
+from sequencer_spec.consensus.validator import events, forwarding
+from sequencer_spec.consensus.validator.state import ExecutionResult
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.samples import read_genesis
@@ -98,7 +99,9 @@ def read_message(text: str) -> object:
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * len(genesis.validators), ())
-    return messages.Hello(PROTOCOL_VERSION, genesis.chain_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(
+        messages.PROTOCOL_VERSION, genesis.chain_id, EPOCH, 1, 0, 0, genesis.header.digest, (), (), have
+    )
 
 
 def execute_malformed_items(block: FinalizedBlock) -> ExecutionResult:
@@ -134,18 +137,18 @@ class Run:
 
     def boot(self) -> None:
         """Start the validator from its disk and connect its peers."""
-        self.validator = Validator(self.host, execute_malformed_items)
+        self.validator = events.start(self.host, execute_malformed_items)
         for peer in range(len(self.genesis.validators)):
             if peer != self.host.index and peer not in self.given.get("offline", ()):
-                self.validator.on_connected(peer)
-                self.validator.on_message(peer, make_first_hello(self.genesis))
+                forwarding.on_connected(self.validator, peer)
+                events.on_message(self.validator, peer, make_first_hello(self.genesis))
         self.sent = [each for each in self.sent if each["type"] != "hello"]
         self.act()
 
     def act(self) -> None:
         """Let the validator act, which also renews its deadlines."""
         self.host.deadlines.clear()
-        self.validator.act()
+        events.act(self.validator)
 
     def step(self, step: Json) -> Json:
         """Perform a step and return its result."""
@@ -156,9 +159,9 @@ class Run:
         elif "wall_offset" in step:
             self.host.wall_offset_ms = step["wall_offset"]
         elif "message" in step:
-            self.validator.on_message(step["from"], read_message(step["message"]))
+            events.on_message(self.validator, step["from"], read_message(step["message"]))
         elif "connect" in step:
-            self.validator.on_connected(step["connect"])
+            forwarding.on_connected(self.validator, step["connect"])
         elif "submit" in step:
             for item in step["submit"]:
                 self.validator.lanes.on_submitted(from_hex(item))

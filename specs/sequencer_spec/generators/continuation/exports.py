@@ -201,8 +201,8 @@ def _list_inheritance() -> Iterator[Case]:
 
     admitted, deposit = send(7, destination=EXTERNAL), send(9, 0, EXTERNAL)
     added: States = {0: {f"inbox/{admitted.id.hex()}": 1, f"reserve/{ALPHA}/usd": 93}, ALPHA: list_outbox(admitted)}
-    records = _make_record(admitted, 0), _make_record(deposit, 1)
-    yield case("An undecided delivery or deposit is credited once", added, *records)
+    deliveries = _make_record(admitted, 0), _make_record(deposit, 1)
+    yield case("An undecided delivery or deposit is credited once", added, *deliveries)
 
     yield case(
         "The messages in an outbox reach their recipients", {ALPHA: list_outbox(send(5), send(6, ALPHA, EXTERNAL))}
@@ -240,7 +240,7 @@ def _list_geneses() -> Iterator[Case]:
     for field, value in (named | {"supplies": (("usd", 101),)}).items():
         other = replace(predecessor, **{field: value})
         yield case(f"a predecessor that differs in {field}", "U3.2", "predecessor", predecessor=other)
-    external = {"kind": RollupKind.EXTERNAL, "executors": samples.list_executors("alpha-", 1)}
+    external: dict[str, Any] = {"kind": RollupKind.EXTERNAL, "executors": samples.list_executors("alpha-", 1)}
     for subject, rollups in (
         ("another rollup id", (alpha, replace(evm, id=9))),
         ("another rollup name", (replace(alpha, name="other"), evm)),

@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
-from sequencer_spec.consensus.validator import PROTOCOL_VERSION
 from sequencer_spec.evidence import Equivocation, compute_evidence_id
 from sequencer_spec.generators.case import Case, to_hex
 from sequencer_spec.generators.inbox import certify, checkpoint
@@ -15,6 +14,7 @@ from sequencer_spec.generators.replication.network import Network
 from sequencer_spec.generators.replication.scenario import MEMBER, Rows, Scenario, collect_cases
 from sequencer_spec.generators.samples import fill, get_decryption_key, sign_digest
 from sequencer_spec.hashing import ZERO_DIGEST
+from sequencer_spec.peer_messages import PROTOCOL_VERSION
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.inbox import InboxBody, SegmentVote, extend_hash
 from sequencer_spec.types.vote import VoteKind

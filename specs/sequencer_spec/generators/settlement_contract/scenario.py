@@ -89,11 +89,13 @@ class Scenario:
 
     def deposit(self, gwei: int, **options: Any) -> Scenario:
         """Deposit from Alice, by default with exactly the amount as the value."""
-        return self.call("deposit", 1, fill(0x11), gwei, **{"sender": ALICE, "wei": gwei * GWEI} | options)
+        options = {"sender": ALICE, "wei": gwei * GWEI, **options}
+        return self.call("deposit", 1, fill(0x11), gwei, **options)
 
     def force(self, size: int = 1, **options: Any) -> Scenario:
         """Force an item from Alice, by default with a value of one ether."""
-        return self.call("force", b"\x07" * size, **{"sender": ALICE, "wei": 10**18} | options)
+        options = {"sender": ALICE, "wei": 10**18, **options}
+        return self.call("force", b"\x07" * size, **options)
 
     def make_checkpoint(self, claims: Sequence[Claim] = (), count: int | None = None, **changes: Any) -> Checkpoint:
         """Return the next checkpoint, which covers `count` entries or all of them."""

@@ -1,0 +1,110 @@
+"""The entry points. Every input updates what the validator knows, and `act` then does what the rules require."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from sequencer_spec import peer_messages as messages
+from sequencer_spec.consensus import timeouts
+from sequencer_spec.consensus.host import EPOCH, Host
+from sequencer_spec.consensus.validator.certificates import (
+    apply_certificate,
+    count_vote,
+    enter_view,
+    extend_chain,
+    on_certificate,
+    on_vote,
+    stop_if_closed,
+)
+from sequencer_spec.consensus.validator.delivery import deliver, execute
+from sequencer_spec.consensus.validator.forwarding import forward_entry_certificate, on_get_certificates
+from sequencer_spec.consensus.validator.proposals import choose_parent, propose
+from sequencer_spec.consensus.validator.state import ExecutionResult, ValidatorState
+from sequencer_spec.consensus.validator.timers import start_timers
+from sequencer_spec.consensus.validator.votes import notarize, nullify, on_proposal
+from sequencer_spec.consensus.voting import NULLIFY
+from sequencer_spec.encoding import InvalidError, require
+from sequencer_spec.peer_messages import PROTOCOL_VERSION
+from sequencer_spec.types.batch import Batch
+from sequencer_spec.types.block import FinalizedBlock, Proposal
+from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.vote import Certificate, Vote
+
+
+def start(host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]) -> ValidatorState:
+    """Resume from the stored blocks, certificates and votes (R1)."""
+    state = ValidatorState(host, execute_block)
+    for block in host.disk.blocks:
+        execute(state, block)
+    enter_view(state, max(state.finalized_view + 1, state.highest_stored_view), None)
+    if (NULLIFY, state.view.number) in state.signed:
+        state.view.resend_ms = host.now_ms + timeouts.RETRY_TIMEOUTS * state.view.timeout_ms
+    for certificate in list(host.disk.certificates.values()):
+        if certificate.view > state.finalized_view:
+            apply_certificate(state, certificate)
+    for vote in state.list_logged_votes():
+        count_vote(state, host.index, vote)
+    return state
+
+
+def on_message(state: ValidatorState, peer: int, message: object) -> None:
+    """Process a message, and ban its sender if it is invalid. Its earlier valid parts stay in effect (G5)."""
+    if messages.get_epoch(message) not in (EPOCH, None):  # E6
+        return
+    try:
+        match message:
+            case messages.Hello():
+                on_hello(state, peer, message)
+            case Proposal():
+                on_proposal(state, peer, message)
+            case Vote():
+                on_vote(state, peer, message)
+            case Certificate():
+                on_certificate(state, message)
+            case messages.GetCertificates():
+                on_get_certificates(state, peer, message)
+            case messages.BlockHeaders():  # A header is only ever looked up by its digest.
+                state.headers |= {header.digest: header for header in message.headers}
+            case Batch():
+                state.lanes.on_batch(peer, message)
+            case messages.Have():
+                state.lanes.on_have(peer, message)
+            case messages.GetBatches():
+                state.lanes.on_get_batches(peer, message)
+            case messages.Batches():
+                state.lanes.on_batches(message)
+            case CommitmentVote():
+                state.certifier.on_vote(peer, message)
+            case CommitmentCertificate():
+                state.certifier.on_certificate(message)
+    except InvalidError:
+        state.host.ban(peer)
+
+
+def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
+    """Process each part as if it had arrived separately (F5)."""
+    require(hello.version == PROTOCOL_VERSION, "a peer speaks this protocol version")
+    require(hello.chain_id == state.host.genesis.chain_id, "a peer belongs to this network")
+    if hello.epoch != EPOCH:  # E6
+        return
+    for certificate in hello.certificates:
+        on_certificate(state, certificate)
+    for vote in hello.votes:
+        on_vote(state, peer, vote)
+    state.lanes.on_have(peer, hello.have, is_hello=True)
+
+
+def act(state: ValidatorState) -> None:
+    """Do everything that the rules require now, until nothing changes any more."""
+    before = None
+    while before != (before := (state.view.number, len(state.certificates), len(state.host.disk.log))):
+        extend_chain(state)
+        stop_if_closed(state)
+        deliver(state)
+        state.lanes.act()
+        propose(state)
+        start_timers(state, choose_parent(state)[1])
+        notarize(state)
+        nullify(state)
+        forward_entry_certificate(state)
+    state.lanes.act()

@@ -1,0 +1,137 @@
+"""What a validator knows. The methods only read it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from sequencer_spec.consensus import spam, timeouts, voting
+from sequencer_spec.consensus.certifier import Certifier
+from sequencer_spec.consensus.host import EPOCH, Host
+from sequencer_spec.consensus.lanes import Lanes
+from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
+
+
+class ExecutionResult(NamedTuple):
+    """What consensus needs to know about an executed block (E2, L9)."""
+
+    commitment_digest: bytes
+    has_outcomes: bool
+    items: list[spam.ExecutedItem]
+
+
+@dataclass
+class CurrentView:
+    """The state that a validator discards when it leaves a view. Times are monotonic milliseconds."""
+
+    number: int
+    leader: int
+    entry_certificate: Certificate | None
+    entered_ms: int
+    timeout_ms: int
+    forward_ms: int | None = None
+    is_leader_inactive: bool = False
+    started_ms: int | None = None
+    """When the validator first knew of a proposal or of batches to order (T2, T3)."""
+    resend_ms: int | None = None
+    missing_since_ms: int | None = None
+    late_lanes: frozenset[int] = frozenset()
+    has_withheld_vote: bool = False
+
+
+class ValidatorState:
+    """The state of a validator between two restarts."""
+
+    view: CurrentView
+    """`events.start` sets the first one."""
+
+    def __init__(self, host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]) -> None:
+        """Read the disk. `execute_block` is called for each block from height 1 on."""
+        genesis, disk = host.genesis, host.disk
+        self.host, self.committee, self.parameters = host, genesis.committee, genesis.parameters
+        self.chain = [genesis.header, *(block.header for block in disk.blocks)]
+        """The finalized blocks by height, as far as their headers are known."""
+        self.headers = {header.digest: header for header in (*self.chain, *disk.headers.values())}
+        self.certificates: dict[tuple[VoteKind, int], Certificate] = {
+            (FINALIZE, block.header.view): block.finalization for block in disk.blocks if block.finalization
+        }
+        self.finalized_view = max((view for _, view in self.certificates), default=0)
+        self.votes: dict[tuple[VoteKind, int, bytes], dict[int, bytes]] = {}
+        self.proposals: dict[int, Proposal] = {}
+        self.proposal_ms: dict[int, int] = {}
+        self.block_seen_ms: dict[int, int] = {}
+        self.peer_views: dict[int, int] = {}
+        self.last_sent_ms: dict[tuple[object, ...], int] = {}
+        self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
+        self.has_stopped = False
+        """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
+        self.views_entered = 0
+        self.last_active = dict.fromkeys(range(self.committee.size), 0)
+        self.supported_at_entry: dict[int, dict[int, tuple[int, set[int]]]] = {}
+        self.inclusion_suspended_until = 0
+        self.timeout = timeouts.ViewTimeout(
+            self.committee, self.parameters.view_timeout_base_ms, self.parameters.max_view_timeout_ms
+        )
+        self.lanes = Lanes(host, self.chain[-1].cut, self.chain[-1].height)
+        self.certifier = Certifier(host)
+        self.execute_block = execute_block
+        self.executed_items: dict[int, list[spam.ExecutedItem]] = {}
+        self.highest_stored_view = max([self.finalized_view, *(view for _, view in self.signed)])
+
+    @property
+    def signed(self) -> dict[tuple[int, int], bytes]:
+        """The digests of the logged proposals and votes, by kind and view."""
+        return self.host.read_log(PROPOSAL, NOTARIZE, NULLIFY, FINALIZE)
+
+    @property
+    def finalization(self) -> Certificate | None:
+        """The certificate of the finalized view, which the genesis does not have."""
+        return self.certificates.get((FINALIZE, self.finalized_view))
+
+    @property
+    def is_voting(self) -> bool:
+        """Whether the validator still proposes and votes (C2, D3, E4)."""
+        return self.host.can_sign and not self.has_stopped
+
+    @property
+    def is_cut_frozen(self) -> bool:
+        """Whether leaders must propose the parent's cut, because delivery or certification lags (O1, E2)."""
+        undelivered = self.chain[-1].height - len(self.host.disk.blocks)
+        return undelivered > self.parameters.max_delivery_lag or self.certifier.is_halted
+
+    def get_digest(self, view: int) -> bytes | None:
+        """Return the finalized view's block, or the notarized block of a later view."""
+        certificate = self.certificates.get((FINALIZE if view == self.finalized_view else NOTARIZE, view))
+        return self.chain[0].digest if view == 0 else None if certificate is None else certificate.digest
+
+    def list_certificates(self, low: int, high: int) -> list[Certificate]:
+        """Return the notarizations and nullifications of the unfinalized views from `low` to `high`."""
+        keys = [
+            (kind, view) for view in range(max(low, self.finalized_view + 1), high + 1) for kind in (NULLIFY, NOTARIZE)
+        ]
+        return [self.certificates[key] for key in keys if key in self.certificates]
+
+    def list_logged_votes(self) -> list[Vote]:
+        """Return the validator's votes above the finalized view. Signing them again gives the same bytes."""
+        return [
+            Vote(VoteKind(kind), EPOCH, view, digest, self.host.sign(kind, view, digest))
+            for (kind, view), digest in self.signed.items()
+            if kind != PROPOSAL and view > self.finalized_view and self.is_voting
+        ]
+
+    def may_sign(self, kind: int, view: int) -> bool:
+        """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4). Restarts never lower the view (R1)."""
+        is_open = self.finalized_view < view and self.view.number <= view
+        return self.is_voting and is_open and voting.find_conflict(kind, view, self.signed) is None
+
+    def get_lane_limits(self, parent: BlockHeader) -> list[int] | None:
+        """Return how far a block may advance each lane, or None if the spam window is not executed yet (L9)."""
+        heights = spam.get_spam_window(parent.height, self.parameters.max_delivery_lag)
+        if any(height not in self.executed_items for height in heights):
+            return None
+        window = [item for height in heights for item in self.executed_items[height]]
+        lanes = range(self.committee.size)
+        return [1 if spam.is_throttled(lane, window) else self.parameters.max_lane_advance for lane in lanes]
