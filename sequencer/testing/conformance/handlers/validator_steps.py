@@ -205,6 +205,8 @@ class _Report:
                 return vote | ({"is_resend": True} if message.is_resend else {"durable": durable})
             case Certificate():
                 return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
+            case messages.BlockHeaders():
+                return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
             case messages.GetCertificates():
                 return {"type": "get_certificates", "to": to}
             case messages.Hello():

@@ -17,7 +17,7 @@ from sequencer_spec.consensus.validator.certificates import (
     stop_if_closed,
 )
 from sequencer_spec.consensus.validator.delivery import deliver, execute
-from sequencer_spec.consensus.validator.forwarding import forward_entry_certificate, on_get_certificates
+from sequencer_spec.consensus.validator.forwarding import forward_entry_certificate, on_get_certificates, on_get_headers
 from sequencer_spec.consensus.validator.proposals import choose_parent, propose
 from sequencer_spec.consensus.validator.state import ExecutionResult, ValidatorState
 from sequencer_spec.consensus.validator.timers import start_timers
@@ -63,6 +63,8 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
                 on_certificate(state, message)
             case messages.GetCertificates():
                 on_get_certificates(state, peer, message)
+            case messages.GetBlockHeaders():
+                on_get_headers(state, peer, message)
             case messages.BlockHeaders():  # A header is only ever looked up by its digest.
                 state.headers |= {header.digest: header for header in message.headers}
             case Batch():

@@ -1,4 +1,4 @@
-"""How certificates reach the validators that lack them (F1, F4, F5, P3)."""
+"""How certificates and headers reach the validators that lack them (F1, F4, F5, P3)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from sequencer_spec.consensus.validator.timers import is_within_rate
 from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import PROTOCOL_VERSION
+from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.vote import Vote
 
 MAX_LISTED = 64
@@ -72,3 +73,13 @@ def on_get_certificates(state: ValidatorState, peer: int, request: messages.GetC
             state.host.send(peer, state.finalization)
         for certificate in state.list_certificates(request.low, min(request.high, state.view.number))[:MAX_LISTED]:
             state.host.send(peer, certificate)
+
+
+def on_get_headers(state: ValidatorState, peer: int, request: messages.GetBlockHeaders) -> None:
+    """Send a header and its ancestors, as far as the validator holds them (C4, E4)."""
+    digest, headers = request.digest, list[BlockHeader]()
+    while digest in state.headers and len(headers) < request.count:
+        headers.append(state.headers[digest])
+        digest = headers[-1].parent_digest
+    if headers:
+        state.host.send(peer, messages.BlockHeaders(tuple(headers)))

@@ -14,6 +14,8 @@ from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSA
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
+MAX_RESUME_AGE_MS = 10_000
+
 
 class ExecutionResult(NamedTuple):
     """What consensus needs to know about an executed block (E2, L9)."""
@@ -66,6 +68,8 @@ class ValidatorState:
         self.peer_views: dict[int, int] = {}
         self.last_sent_ms: dict[tuple[object, ...], int] = {}
         self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
+        self.was_stale = host.wall_ms - self.chain[-1].time_ms > MAX_RESUME_AGE_MS
+        """Whether the newest block was so old at startup that the disk may be a backup (D3)."""
         self.has_stopped = False
         """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
         self.views_entered = 0
@@ -94,7 +98,8 @@ class ValidatorState:
     @property
     def is_voting(self) -> bool:
         """Whether the validator still proposes and votes (C2, D3, E4)."""
-        return self.host.can_sign and not self.has_stopped
+        is_paused = self.was_stale and not self.committee.is_quorum(self.lanes.confirmations)
+        return self.host.can_sign and not self.has_stopped and not is_paused
 
     @property
     def is_cut_frozen(self) -> bool:

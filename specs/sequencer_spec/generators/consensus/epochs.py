@@ -91,6 +91,14 @@ def _add_suffix_blocks(suite: Suite) -> None:
 
 
 def _add_endings(suite: Suite) -> None:
+    s = suite.case("Voted headers are served after a restart and the end of the epoch", "E4.6", epoch_ms=EPOCH_MS)
+    s.propose(first := s.block(1)).certify(NOTARIZE, first)
+    closing = s.block(2, first, time_ms=s.root.time_ms + EPOCH_MS, flags=FLAG_CLOSING)
+    suffix = s.block(3, closing, flags=FLAG_SUFFIX)
+    s.propose(closing).expect("notarize").restart().receive(s.a, messages.GetBlockHeaders(closing.digest, 2))
+    s.expect("block_headers").certify(FINALIZE, suffix).receive(s.a, messages.BlockHeaders((suffix,)))
+    s.receive(s.b, messages.GetBlockHeaders(closing.digest, 2)).expect("block_headers")
+
     s = suite.case("The closing block's finalization is broadcast and ends voting", "E4.5", epoch_ms=EPOCH_MS)
     s.certify(FINALIZE, closing := _notarize_closing(s)).expect("certificate")
     s.propose(s.block(2, closing, flags=FLAG_SUFFIX)).expect().wait(5_000).expect().connect(s.a).expect("hello")

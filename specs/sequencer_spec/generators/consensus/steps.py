@@ -54,6 +54,7 @@ durable}. Only a broadcast has `durable`. `positions` are those of the cut.
 `entry_certificate`, which may be null, instead of `digest`. A resent vote has `is_resend` instead of `durable`.
 {type: "certificate", to, view, kind}, where kind is "notarization", "nullification" or "finalization".
 {type: "get_certificates", to}.
+{type: "block_headers", to, digests}, newest first.
 {type: "hello", to, view, finalized_height, finalized_view, certificates, votes, have}. `certificates`, `votes` (such as
 "notarize 3") and `have` ([lane, position, digest]) are sorted as texts and arrays.
 If `observe` has "lanes":
@@ -239,6 +240,8 @@ class Run:
                 )
             case Certificate():
                 return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
+            case messages.BlockHeaders():
+                return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
             case messages.GetCertificates():
                 return {"type": "get_certificates", "to": to}
             case messages.Hello():

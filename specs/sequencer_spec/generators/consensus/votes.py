@@ -264,6 +264,18 @@ def _add_restarts(suite: Suite) -> None:
     other = s.certificate(NOTARIZE, s.block(1, time_ms=s.root.time_ms + 2), [s.a, s.b, s.me])
     s.propose(s.block(1)).expect("notarize").receive(s.a, other).expect(observer=True)
 
+    def restart_after(s: Scenario, age_ms: int) -> Scenario:
+        return s.boot(offline=[s.b, s.c]).step({"wall_offset": age_ms}).restart()
+
+    s = suite.case("A validator whose newest block is 10 s old votes at once after a restart", "D3.4")
+    restart_after(s, 10_000).propose(s.block(1)).expect("notarize")
+
+    s = suite.negative("A validator that restarts with an old block votes only after a quorum of HELLOs", "D3.4")
+    restart_after(s, 10_001).propose(s.block(1)).expect().connect(s.b).hello(s.b).expect("notarize")
+
+    s = suite.negative("A leader that restarts with an old block neither proposes nor nullifies", "D3.4", leads=1)
+    restart_after(s, 10_001).wait(3_000).expect()
+
     s = suite.negative("A finalized batch of the own lane that is not logged ends signing", "D3.1")
     s.commit(s.batch(s.me)).expect(observer=True).propose(s.block(2)).expect()
 

@@ -188,8 +188,13 @@ def _verify_snapshots() -> Rows:
         return replace(snapshot, namespaces=tuple(namespaces))
 
     genesis, parent, newest = snapshot.decided
+    system, rollup = snapshot.namespaces
+    assert isinstance(system.state, tuple)
+    reordered = replace(system, state=(tuple(sorted(system.state[0])),))
     for fault, altered in (
         ("an altered system state", alter_state(0)),
+        ("entries that are not in tree order", replace(snapshot, namespaces=(reordered, rollup))),
+        ("a history that omits its last block", replace(snapshot, decided=(genesis, parent))),
         ("an altered balance on a rollup", alter_state(1)),
         ("no outcome in its last block", replace(snapshot, decided=(genesis, parent, (newest[0], ())))),
         ("no outcome in an earlier block", replace(snapshot, decided=(genesis, (parent[0], ()), newest))),
