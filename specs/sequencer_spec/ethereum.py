@@ -153,10 +153,10 @@ def sign_transaction(transaction: Transaction, private_key: bytes) -> Transactio
     return replace(transaction, v=parity + transaction.v_offset, r=r, s=s, sender=get_address(private_key))
 
 
-def decode_transaction(raw: bytes, is_osaka: bool = True) -> Transaction:
+def decode_transaction(raw: bytes, is_osaka: bool = True, may_impersonate: bool = False) -> Transaction:
     """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29.
 
-    Client rollups omit the checks that are specific to Osaka (A36).
+    Client rollups omit the checks that are specific to Osaka (A36). A development network may impersonate (A43).
     """
     kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2", b"\4") else (0, raw)
     names = (*_UNSIGNED_FIELDS[kind], "v", "r", "s")
@@ -183,6 +183,8 @@ def decode_transaction(raw: bytes, is_osaka: bool = True) -> Transaction:
         (not is_osaka or transaction.max_fee < 2**96, "the maximum fee is too large"),
     ):
         require(condition, requirement, DecodeError)
+    if may_impersonate and transaction.v == transaction.v_offset and transaction.s == 0 and transaction.r < 2**160:
+        return replace(transaction, sender=transaction.r.to_bytes(20))
     sender = _recover(transaction.signing_hash, transaction.v - transaction.v_offset, transaction.r, transaction.s)
     if sender is None:
         raise DecodeError("the signature is invalid")
@@ -241,5 +243,7 @@ def is_bound(chain_id: Digest, terms: EvmTerms, legs: Sequence[Transaction]) -> 
 
 
 def compute_evm_item_id(terms: EvmTerms, legs: Sequence[Transaction]) -> Digest:
-    """Return the hash of a plain transaction, or the hash of a bundle's transaction hashes (A29)."""
+    """Return the hash of a plain transaction, or the hash of a bundle's transaction hashes (A29, A43)."""
+    if legs[0].chain_id is None and terms.conditions and not terms.valid_until:
+        return keccak(legs[0].hash + terms.conditions[0].chain_id.to_bytes(8))
     return keccak(b"".join(leg.hash for leg in legs)) if terms.valid_until else legs[0].hash

@@ -19,6 +19,7 @@ from sequencer_spec.types.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
+from sequencer_spec.types.control import EditAccount, RestoreSnapshot, TakeSnapshot, read_control
 from sequencer_spec.types.cross_rollup import MessageDelivery
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest
 from sequencer_spec.types.encryption import compute_plaintext_marker, get_declared_gas
@@ -193,6 +194,9 @@ def check_bundle(bundle: Bundle, genesis: Genesis) -> None:
     vms, external = {rollup.id: rollup.vm for rollup in genesis.rollups}, _get_external_rollups(genesis)
     check(bundle.chain_id == genesis.chain_id, Reason.WRONG_CHAIN)
     check(bundle.valid_from <= bundle.valid_until, Reason.BAD_WINDOW)
+    if bundle.is_control:
+        _check_control(bundle, genesis)
+        return
     if bundle.is_upload:
         _check_part(bundle, genesis)
         return
@@ -264,6 +268,18 @@ def _check_part(bundle: Bundle, genesis: Genesis) -> None:
     check(size <= MAX_UPLOAD_BYTES, Reason.OVERSIZE)
     end = offset + len(part)
     check(end == size or (end < size and len(part) % MAX_VALUE_BYTES == 0), Reason.MALFORMED)
+
+
+def _check_control(bundle: Bundle, genesis: Genesis) -> None:
+    """A44."""
+    _check_system_item(bundle)
+    check(genesis.is_development, Reason.UNKNOWN_KIND)
+    control = read_control(bundle)
+    if isinstance(control, TakeSnapshot | RestoreSnapshot | EditAccount):
+        check(genesis.l1 is None, Reason.UNKNOWN_KIND)
+    if isinstance(control, EditAccount):
+        evms = [rollup.id for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors]
+        check(control.rollup in evms, Reason.UNKNOWN_ROLLUP)
 
 
 def _check_system_item(bundle: Bundle) -> None:
@@ -363,13 +379,17 @@ def check_transactions(raws: Sequence[bytes], terms: EvmTerms, genesis: Genesis)
     """Apply the four steps of A29."""
     embedded = (rollup for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors)
     rollups: dict[int | None, RollupId] = {rollup.chain_id: rollup.id for rollup in embedded}
-    legs = tuple(map(decode_transaction, raws))
+    may_impersonate = genesis.is_development and genesis.l1 is None
+    legs = tuple(decode_transaction(raw, may_impersonate=may_impersonate) for raw in raws)
+    chain_ids = [leg.chain_id for leg in legs]
+    if genesis.is_development and terms.valid_until == 0 and terms.conditions:  # A43
+        chain_ids = [terms.conditions[0].chain_id if each is None else each for each in chain_ids]
     for index, leg in enumerate(legs):
-        check(leg.chain_id in rollups, Reason.WRONG_CHAIN)
+        check(chain_ids[index] in rollups, Reason.WRONG_CHAIN)
         check(sum(each.gas for each in legs[: index + 1]) <= genesis.parameters.evm_max_item_gas, Reason.OVERSIZE)
         check(leg.max_fee >= MIN_BASE_FEE, Reason.UNDERPRICED)
         check(leg.type != 4 or terms.valid_until == 0, Reason.BAD_BINDING)
     check(all(condition.chain_id in rollups for condition in terms.conditions), Reason.WRONG_CHAIN)
     _check_nonces(legs)
     check(is_bound(genesis.chain_id, terms, legs), Reason.BAD_BINDING)
-    return EvmBundle(terms, legs, tuple(rollups[leg.chain_id] for leg in legs))
+    return EvmBundle(terms, legs, tuple(rollups[chain_id] for chain_id in chain_ids))

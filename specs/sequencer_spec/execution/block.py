@@ -17,8 +17,10 @@ from sequencer_spec.execution.decryption import Decryption, EncryptedBundle, is_
 from sequencer_spec.execution.deliveries import apply_delivery, apply_inbox_entry
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.epochs import EpochStart
+from sequencer_spec.execution.evm import client
 from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET, get_available_gas
-from sequencer_spec.execution.evm.items import apply_evm_item, seal_blocks
+from sequencer_spec.execution.evm.development import end_development_block
+from sequencer_spec.execution.evm.items import apply_evm_item, copy_states, seal_blocks
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES
 from sequencer_spec.execution.genesis import make_rollup_table, start_rollup
 from sequencer_spec.execution.quotas import SYSTEM
@@ -58,6 +60,9 @@ def begin_block(state: ChainState, block: BlockPosition) -> None:
     state.block = block
     state.items, state.decisions, state.decided, state.published = [], [], [], []
     state.sealed, state.claims_root = {}, ZERO_DIGEST
+    if state.genesis.is_development:
+        state.has_control, state.has_inbox_item, state.control = False, False, None
+        state.evm_states_before = copy_states(state)
 
 
 def admit_encrypted_bundles(state: ChainState, items: Items) -> Decryption:
@@ -76,6 +81,8 @@ def apply_items(
     def check_plaintext(item: bytes, encrypted: Bundle) -> CheckedItem:
         return state.environment.check_plaintext(item, encrypted, state.genesis)
 
+    state.has_control = any(isinstance(each, SignedBundle) and each.bundle.is_control for _, each in items)
+    state.has_inbox_item = any(isinstance(each, CertifiedSegment) for _, each in items)
     results: list[ItemResult] = []
     for encrypted, item, checked in decryption.decrypt(shares, check_plaintext):
         results.append(apply_item(state, item, checked, is_decrypted=True))
@@ -136,10 +143,15 @@ def apply_item(
 
 
 def end_block(state: ChainState) -> None:
-    """Apply the rules that follow a block's last item (A8, W8, A33, A19, K5, E1)."""
+    """Apply the rules that follow a block's last item (A8, W8, A33, A44, A38, A19, K5, E1)."""
     apply_deadlines(state)  # A timeout can release a mixed bundle, whose legs belong in this height's EVM blocks.
     end_secured_block(state)
-    seal_blocks(state)
+    if state.genesis.is_development:
+        end_development_block(state)
+    else:
+        seal_blocks(state)
+    for rollup in state.list_client_rollups(state.base):
+        client.end_height(state.base[rollup], state.block, 2 * state.genesis.get_rollup(rollup).gas_per_second)
     if state.decisions:  # Only a decision can change an outbox.
         state.messages.end_block(state.height, state.states)
     charge_skipped_views(state.staking.services, state.committee, state.block.parent_view, state.block.view)

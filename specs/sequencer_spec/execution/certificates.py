@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.client import forget_certified_blocks
 from sequencer_spec.execution.legs import get_inputs
 from sequencer_spec.execution.security.bonds import check_bonds, list_accounts, record_signers
 from sequencer_spec.execution.security.challenges import check_assertion
@@ -16,6 +17,7 @@ from sequencer_spec.types.attestation import (
     VerdictAttestation,
 )
 from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.genesis import CLIENT_VM
 from sequencer_spec.types.primitives import Digest
 
 MAX_ASSUMPTIONS = 8
@@ -35,6 +37,8 @@ def apply_certificate(state: ChainState, certificate: ExecutorCertificate) -> st
         case RootAttestation():
             state.roots[rollup] = attestation
             state.messages.record_root(rollup, attestation.height, attestation.outbox_root)
+            if state.rollups.vms[rollup] == CLIENT_VM:
+                forget_certified_blocks(state.base[rollup], attestation)
         case HeartbeatAttestation():
             del state.suspended[rollup]
         case Assertion():

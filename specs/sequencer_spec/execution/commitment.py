@@ -13,6 +13,7 @@ from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.commitment import Commitment, ExecutionEntry, compute_batch_root
+from sequencer_spec.types.genesis import CLIENT_VM
 from sequencer_spec.types.item import list_leaves
 from sequencer_spec.types.outcome import OutcomeLeaf, Status
 from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, RollupId
@@ -56,19 +57,24 @@ def list_execution_entries(state: ChainState) -> list[ExecutionEntry]:
 def compute_execution_entry(state: ChainState, namespace: RollupId) -> ExecutionEntry:
     """Return the roots of a namespace as a node that executes it computes them."""
     values = state.system_state if namespace == SYSTEM_NAMESPACE else state.get_state(namespace, None)
+    outbox_root = EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else compute_outbox_root(values)
+    roots = compute_state_root(values), compute_receipt_root(state, namespace), outbox_root
+    return ExecutionEntry(namespace, state.get_resolved_height(namespace), *roots)
+
+
+def compute_receipt_root(state: ChainState, namespace: RollupId) -> Digest:
+    """Return the root of the receipts of the legs that the block decided, or the hash of an EVM block (A11, A33)."""
+    if namespace in state.sealed:
+        return state.sealed[namespace].header.hash
+    if state.rollups.vms.get(namespace) == CLIENT_VM:
+        return ZERO_DIGEST  # An executor signs the hash that its client gives instead (A38).
     receipts = []
     for entry in state.decided:
         exports = entry.exports | entry.local_exports if entry.status is Status.COMMIT else {}
         for index, leg in enumerate(entry.bundle.legs if entry.bundle else ()):
             if leg.rollup == namespace:
                 receipts.append(encode((entry.item_id, index, entry.status, sorted(exports.get(index, {}).items()))))
-    sealed = state.sealed.get(namespace)  # A33
-    roots = (
-        compute_state_root(values),
-        sealed.header.hash if sealed else compute_root(receipts),
-        EMPTY_ROOT if namespace == SYSTEM_NAMESPACE else compute_outbox_root(values),
-    )
-    return ExecutionEntry(namespace, state.get_resolved_height(namespace), *roots)
+    return compute_root(receipts)
 
 
 def list_unresolved(state: ChainState) -> list[LogEntry]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -30,7 +30,8 @@ from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.attestation import RootAttestation
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Committee
-from sequencer_spec.types.genesis import Genesis
+from sequencer_spec.types.control import Control
+from sequencer_spec.types.genesis import CLIENT_VM, Genesis
 from sequencer_spec.types.item import CheckedItem
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.parameters import Parameters
@@ -123,6 +124,16 @@ class ChainState:
     """The latest certified roots of each external rollup."""
     signers: dict[Digest, int] = field(default_factory=dict)
     """The seats that certified each YES on an undecided bundle, by the digest of the attestation (W5)."""
+    development: State = field(default_factory=dict)
+    """The keys under `development/` (A44)."""
+
+    # What only a development network needs during a block (A44)
+    has_control: bool = False
+    """Whether any item of the block's batches is a control that passes the stateless checks."""
+    has_inbox_item: bool = False
+    control: Control | None = None
+    """The control that has committed."""
+    evm_states_before: dict[RollupId, State] = field(default_factory=dict)
 
     # The log
     entries: list[LogEntry] = field(default_factory=list)
@@ -189,7 +200,7 @@ class ChainState:
         """The state of namespace 0 (objects.md, "Exec root")."""
         state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge}
         state |= self.accounts.entries | self.messages.entries | self.epochs.entries | self.staking.entries
-        state |= self.inbox.entries | self.directory.entries | self.uploads.entries
+        state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
         state |= {f"forced/{each.item_id.hex()}": 1 for each in self.undecided if each.is_forced and each.bundle}
         state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
         state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
@@ -215,6 +226,10 @@ class ChainState:
         """Return the highest height up to which all items on the rollup are decided (A11)."""
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
+
+    def list_client_rollups(self, rollups: Iterable[RollupId]) -> list[RollupId]:
+        """Return those of the rollups that run on an execution client (A38)."""
+        return [rollup for rollup in rollups if self.rollups.vms[rollup] == CLIENT_VM]
 
     def get_evm(self, chain_id: int) -> EvmRollup:
         """Return the embedded EVM rollup with this chain id."""

@@ -8,6 +8,7 @@ from sequencer_spec.execution import directory, staking
 from sequencer_spec.execution.admission import admit, check_admission, compute_max_fee
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.development import check_control
 from sequencer_spec.execution.fees import FEE_BALANCE_BYTES, measure, measure_growth
 from sequencer_spec.execution.legs import RollupTable, run_legs
 from sequencer_spec.execution.quotas import EXIT_OPERATIONS, SYSTEM
@@ -15,6 +16,7 @@ from sequencer_spec.execution.security.challenges import apply_part
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import Revert, State
 from sequencer_spec.types.bundle import Bundle
+from sequencer_spec.types.control import read_control
 from sequencer_spec.types.outcome import ItemResult, Status
 from sequencer_spec.types.primitives import Address
 from sequencer_spec.types.staking import Accusation
@@ -52,6 +54,10 @@ def apply_system_item(state: ChainState, entry: LogEntry, bundle: Bundle) -> Ite
         reason = pay_for_draft(state, draft, entry, bundle)
     if not reason and bundle.is_upload:
         reason = apply_part(state, bundle)
+    if not reason and bundle.is_control:
+        reason = check_control(state, read_control(bundle))
+        if not reason:
+            state.control = read_control(bundle)
     decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
     return get_result(state, entry)
 

@@ -79,6 +79,8 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
 def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: VerdictAttestation) -> None:
     """Record a certified verdict that differs from the result of running the legs (A12)."""
     rollup = attestation.rollup
+    if state.rollups.vms[rollup] == CLIENT_VM:  # Only its execution client can tell.
+        return
     run = run_on_rollup(state, entry, bundle, rollup)
     outputs = () if run.rejection else get_outputs(bundle, rollup, run.exports)
     if rollup not in state.frozen and (attestation.reason, attestation.outputs) != (run.rejection, outputs):

@@ -246,6 +246,10 @@ def _run_upload(view: LegView, size: int, offset: int) -> None:
     """Do nothing, because a part is stored only once its bundle is about to commit (W8)."""
 
 
+def _run_control(view: LegView) -> None:
+    """Do nothing, because a control takes effect after the items of its block (A44)."""
+
+
 def _run_withdraw(view: LegView, payee: bytes, amount: int) -> None:
     debit(view, "eth", amount)
     view.write(f"withdrawn/{payee.hex()}", view.amount(f"withdrawn/{payee.hex()}") + amount)
@@ -317,7 +321,12 @@ _TRANSFER: _Operations = {
 }
 _AMM: _Operations = {**_TRANSFER, "swap": (_run_swap, "aapi"), "add_liquidity": (_run_add_liquidity, "aapp")}
 OPERATIONS: Mapping[str, _Operations] = {
-    "system": {"pay": (_run_pay, "bp"), "set_exit": (_run_set_exit, "l"), "upload": (_run_upload, "ii")},
+    "system": {
+        "pay": (_run_pay, "bp"),
+        "set_exit": (_run_set_exit, "l"),
+        "upload": (_run_upload, "ii"),
+        "control": (_run_control, ""),
+    },
     "data": {},
     "key_value": _KEY_VALUE,
     "transfer": _TRANSFER,

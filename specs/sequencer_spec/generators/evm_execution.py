@@ -20,11 +20,13 @@ from sequencer_spec.evm_blocks import SealedBlock
 from sequencer_spec.evm_calls import CALLS_ADDRESS, compute_alias
 from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET
 from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, Account, EvmRollup
+from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
 from sequencer_spec.execution.fees import measure
 from sequencer_spec.generators import encrypted_bundles, samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares, record_shares, release_shares
-from sequencer_spec.generators.evm_programs import PROGRAMS, encode_crossing
+from sequencer_spec.generators.evm_programs import PROGRAMS, encode_crossing, run_program
 from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import authorize, fill, make_delegation, make_transaction, to_wire
@@ -42,8 +44,8 @@ BOBS_BALANCE = 50_000 * MIN_BASE_FEE
 ACCOUNT_BYTES = 146
 
 
-def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -> Json:
-    chain, reports = Chain(samples.read_genesis(given)), []
+def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares, run_code: RunCode | None = None) -> Json:
+    chain, reports = Chain(samples.read_genesis(given), run_code=run_code or read_results(given)), []
     state = chain.state
     keys = [f"gas/{budget}/{name}" for budget in (ENCRYPTED_BUDGET, *state.evms) for name in ("debt", "time")]
     for block in given["blocks"]:
@@ -54,6 +56,7 @@ def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares) -
                 "results": [{"status": each.status.name, "reason": each.reason} for each in results],
                 "system": {key: str(system.get(key, 0)) for key in (*keys, *state.quotas.entries)},
                 "sealed": [_describe_block(key, state.evms[key], each) for key, each in state.sealed.items()],
+                "commitment": to_hex(chain.commitment.digest),
             }
         )
     return {"blocks": reports}
@@ -125,10 +128,12 @@ def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]
         for time, items in blocks.items()
     ]
     given = {"genesis": to_wire(genesis), "blocks": listed}
-    found = "".join(result["status"][0] for block in _run(given)["blocks"] for result in block["results"])
+    code_results: dict[bytes, CodeResult] = {}
+    reports = _run(given, run_code=record_results(code_results, run_program))["blocks"]
+    found = "".join(result["status"][0] for block in reports for result in block["results"])
     if found != statuses:
         raise AssertionError(f"the statuses are {found} in the case: {name}")
-    return Case(name, rules, given, "A" in statuses or "I" in statuses)
+    return Case(name, rules, given | render_results(code_results), "A" in statuses or "I" in statuses)
 
 
 def _make_inbox_case() -> Case:
@@ -551,19 +556,20 @@ HANDLERS = [
     Handler(
         "evm_execution",
         """Execute transactions on a network of embedded EVM rollups (A31-A34, A42, A45, A46).
-        Only the cases about calls between chains run code, which `sequencer_spec/evm_programs.py` describes.
         Input: {genesis (encoded), blocks: [{time_ms (decimal), items (encoded)}]} from height 1.
         Each item is of kind 7 or is an admissible INBOX item, whose entries follow it in results (B4).
         It may also be an encrypted bundle of Ethereum transactions. Its block then has enough shares (encoded, H7), and
         results begins with the plaintexts (H8).
-        Output: {blocks: [{results, system, sealed}]}.
+        Output: {blocks: [{results, system, sealed, commitment (its digest)}]}. Each header is its parent's with the
+        next height and view, the parent's view and digest, and the block's time.
         results has one {status (COMMIT, ABORT or INADMISSIBLE), reason} per item.
         system has the decimal values of the system keys gas/<budget>/debt and gas/<budget>/time for every budget and
         state_bytes/<namespace> for every namespace, with 0 for an absent key.
         sealed has one element for each rollup that sealed a block, in ascending order: {rollup, number,
         base_fee (decimal), excess (decimal), prev_randao,
         receipts: [{status (0 or 1), gas_used}], accounts (the decimal [nonce, balance] of every non-empty address),
-        header_state_root, receipt_root (of the rollup's execution entry)}.""",
+        header_state_root, receipt_root (of the rollup's execution entry)}."""
+        + CODE_DESCRIPTION,
         _run,
         _list_cases,
     ),

@@ -1,6 +1,6 @@
 """Vectors for running one step from a witness (W9)."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
 from itertools import count, islice
@@ -9,6 +9,7 @@ from typing import Any
 from sequencer_spec.encoding import U64_MAX, decode, encode
 from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.rollup import Account, make_evm_rollup
+from sequencer_spec.execution.evm.transactions import CodeResult, RunCode
 from sequencer_spec.execution.legs import RollupTable
 from sequencer_spec.execution.security.evm_steps import run_evm_step
 from sequencer_spec.execution.security.steps import StepRun, run_step
@@ -16,6 +17,7 @@ from sequencer_spec.execution.security.witness import MAX_LOAD, MAX_WITNESS_SIZE
 from sequencer_spec.execution.vm import State
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
+from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, run_program
 from sequencer_spec.generators.execution.network import balance
 from sequencer_spec.generators.execution.scenario import leg, op, ref
@@ -37,9 +39,9 @@ _PAYEE = b"\x77" * 20
 _STATE: State = {balance(ALICE): 100, balance(ALICE, "eth"): 10**7, **{f"kv/{index}": 1 for index in range(30)}}
 
 
-def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis) -> StepRun:
+def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis, run_code: RunCode) -> StepRun:
     if genesis.get_rollup(rollup).vm == EVM_VM:
-        return run_evm_step(tree, step, rollup, genesis, run_program)
+        return run_evm_step(tree, step, rollup, genesis, run_code)
     return run_step(tree, step, rollup, RollupTable.from_genesis(genesis))
 
 
@@ -47,7 +49,7 @@ def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis) -> S
 def _replay(given: Json) -> Json:
     witness = [*map(from_hex, given["witness"]), *[bytes(given["filler"]["length"])] * given["filler"]["count"]]
     tree, step = PartialTree.from_witness(from_hex(given["root"]), witness), decode(from_hex(given["step"]), Step)
-    result, reason, _ = _run(tree, step, given["rollup"], samples.read_genesis(given))
+    result, reason, _ = _run(tree, step, given["rollup"], samples.read_genesis(given), read_results(given))
     loaded = sorted({to_hex(sha256(each).digest()) for each in tree.loaded})
     return {"result": to_wire(result), "reason": reason, "load": measure_nodes(tree.loaded), "loaded": loaded}
 
@@ -69,11 +71,13 @@ def _make_case(
     genesis: Genesis = _GENESIS,
     filler: tuple[int, int] = (0, 0),
     rollup: RollupId = EXTERNAL,
+    code_results: Mapping[bytes, CodeResult] = {},
 ) -> Case:
     """Return a case whose root is the first node's. `expect` is the start of its reason, or "invalid"."""
     root = sha256(witness[0]).digest() if witness else ZERO_DIGEST
     given: Json = {"genesis": to_wire(genesis), "rollup": rollup, "root": to_hex(root), "step": to_wire(step)}
     given |= {"witness": [*map(to_hex, witness)], "filler": {"count": filler[0], "length": filler[1]}}
+    given |= render_results(code_results)
     reason = _replay(given).get("reason", "invalid")
     assert reason.startswith(expect) if expect else not reason, f"{name}: got {reason}"
     return Case(name, rules, given, bool(expect))
@@ -253,8 +257,19 @@ def _list_evm_cases() -> Iterator[Case]:
         return transact(to=WITHDRAWALS_ADDRESS, value=wei, data=_PAYEE.rjust(32, b"\0"))
 
     def make(name: str, rules: str, step: Step, changes: State, expect: str, is_complete: bool = True) -> Case:
-        _run(tree := PartialTree.from_state(state | changes), step, REMOTE, genesis)
-        return _make_case(name, rules, step, tree.loaded[: None if is_complete else -1], expect, genesis, rollup=REMOTE)
+        results: dict[bytes, CodeResult] = {}
+        tree = PartialTree.from_state(state | changes)
+        _run(tree, step, REMOTE, genesis, record_results(results, run_program))
+        return _make_case(
+            name,
+            rules,
+            step,
+            tree.loaded[: None if is_complete else -1],
+            expect,
+            genesis,
+            rollup=REMOTE,
+            code_results=results,
+        )
 
     ether = replace(samples.MESSAGE, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
     marker, invalid = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}, "INVALID_TRANSACTION"
@@ -284,7 +299,8 @@ HANDLERS = [
         """Run one step of a secured rollup from a witness (security.md, W9). Input: {genesis, rollup (its id), root,
         step (encoded), witness (preimages), filler}. The witness also has filler.count preimages of filler.length zero
         bytes. Output: {valid: false} if the witness is invalid, or {valid: true, result (encoded), reason (empty unless
-        the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}.""",
+        the step is void), load, loaded (the distinct digests of the loaded nodes, sorted)}."""
+        + CODE_DESCRIPTION,
         _replay,
         lambda: [
             *_list_result_cases(),

@@ -200,6 +200,12 @@ class Bundle:
         return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "decrypt" for each in leg.operations[:1])
 
     @property
+    def is_control(self) -> bool:
+        """Whether this is a test control (A44)."""
+        leg = self.legs[0]
+        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "control" for each in leg.operations[:1])
+
+    @property
     def is_upload(self) -> bool:
         """Whether this is a part of an upload (W8)."""
         leg = self.legs[0]

@@ -45,6 +45,7 @@ def _run_blocks(given: Json) -> Json:
                     key: str(system.get(key) or 0) for key in (*gas_keys, *map(make_size_key, genesis.state_quotas))
                 },
                 "sealed": [_describe_block(engine, sealed) for sealed in executed.evm_blocks],
+                "commitment": to_hex(engine.commitment.digest),
             }
         )
     return {"blocks": reports}

@@ -12,6 +12,7 @@ from sequencer_spec.execution.claims import GWEI
 from sequencer_spec.execution.decisions import decide, get_result
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.evm.budgets import ENCRYPTED_BUDGET, get_available_gas, spend_gas
+from sequencer_spec.execution.evm.development import read_clock
 from sequencer_spec.execution.evm.rollup import EvmRollup, add_balance, seal_block
 from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
 from sequencer_spec.execution.legs import find_writes
@@ -61,7 +62,7 @@ def list_legs(state: ChainState, item: EvmBundle) -> list[tuple[EvmRollup, Trans
 
 
 def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> str:
-    """Apply the five checks in order (A31, B8)."""
+    """Apply the five checks in order (A31, A44, B8)."""
     legs = list_legs(state, item)
     if not item.is_plain and item.terms.valid_until < state.block.time_ms // 1_000:
         return "EXPIRED"
@@ -77,7 +78,9 @@ def check_evm_admission(state: ChainState, entry: LogEntry, item: EvmBundle) -> 
         return ""
     if any(leg.max_fee < evm.base_fee for evm, leg in legs):
         return "UNDERPRICED"
-    if not entry.is_decrypted and any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
+    if entry.is_decrypted:
+        return ""
+    if state.has_control or any(get_available_gas(state, rollup) <= 0 for rollup in item.rollups):
         return "GAS_FULL"
     return ""
 
@@ -90,7 +93,8 @@ def check_sender(evm: EvmRollup, legs: Sequence[Transaction], is_plain: bool) ->
         return "SEQUENCE_USED"
     if first.nonce > account.nonce:
         return "SEQUENCE_GAP"
-    if not can_send(evm, first.sender):
+    is_impersonated = first.s == 0  # A43
+    if not is_impersonated and not can_send(evm, first.sender):
         return "BAD_SIGNATURE"
     cost = sum(leg.gas * leg.max_fee for leg in legs) + (first.value if is_plain else 0)
     return "UNFUNDED" if account.balance < cost else ""
@@ -158,8 +162,8 @@ def apply_evm_deposit(state: ChainState, message: CrossRollupMessage) -> None:
 
 
 def get_timestamp(state: ChainState, evm: EvmRollup) -> int:
-    """Return the timestamp of the block that the rollup would seal at this height (A31)."""
-    return state.block.time_ms // 1_000
+    """Return the timestamp of the block that the rollup would seal at this height (A31, A43)."""
+    return max(evm.head.timestamp, read_clock(state) // 1_000)
 
 
 def seal_blocks(state: ChainState) -> None:

@@ -63,11 +63,13 @@ def run_plain_transaction(state: ChainState, evm: EvmRollup, leg: Transaction) -
 def run_wrapper(
     state: ChainState, bundle: Bundle, evms: Mapping[RollupId, EvmRollup], time_ms: int
 ) -> tuple[list[tuple[WrappedTransaction, Execution]], Failure | None]:
-    """Run the wrapper's legs on `evms` in order, and return their results and the first failure (A36, A47)."""
+    """Run the wrapper's legs on `evms` in order, and return their results and the first failure (A47, A48)."""
     legs, executions = list_transactions(bundle, state.genesis), list[tuple[WrappedTransaction, Execution]]()
+    first = next(leg for leg in legs if leg.rollup in evms)
     if time_ms // 1_000 > get_valid_until(bundle):
-        first = next(leg for leg in legs if leg.rollup in evms)
         return executions, Failure(first.rollup, f"OUTSIDE_TIMES@legs[{first.position}].conditions[0]")
+    if state.has_control and first.rollup in state.evms:
+        return executions, Failure(first.rollup, f"BUSY@legs[{first.position}]")
     destinations = {evm.chain_id: rollup for rollup, evm in evms.items()}
     untaken: dict[Digest, Failure] = {}
     for leg in legs:

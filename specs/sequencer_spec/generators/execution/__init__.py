@@ -1,10 +1,14 @@
 """Vectors for atomicity.md. Each case executes a list of blocks on a small genesis."""
 
 from sequencer_spec.generators.case import Handler
+from sequencer_spec.generators.code_results import CODE_DESCRIPTION
 from sequencer_spec.generators.execution import (
     accounting,
     admission,
     claims,
+    clients,
+    development,
+    devnet,
     directory,
     encrypted,
     epochs,
@@ -65,13 +69,13 @@ HANDLERS = [
     ),
     Handler(
         "execution_wrappers",
-        f"Wrappers and mixed bundles, whose code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        f"Wrappers and mixed bundles.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
         wrappers.WRAPPERS.list_cases,
     ),
     Handler(
         "execution_security",
-        f"Optimistic rollups. Their Ethereum code is that of `evm_programs.py`.\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        f"Optimistic rollups.\n{_FORMAT}{EXECUTOR_DESCRIPTION}{CODE_DESCRIPTION}",
         run_blocks,
         security.SECURITY.list_cases,
     ),
@@ -86,6 +90,25 @@ HANDLERS = [
         f"Encrypted bundles and their plaintexts.\n{_FORMAT}{SHARES_DESCRIPTION}",
         run_blocks,
         encrypted.list_cases,
+    ),
+    Handler(
+        "execution_devnet",
+        f"Built-in rollups beside EVM rollups, as in the default devnet.\n{_FORMAT}{CODE_DESCRIPTION}",
+        run_blocks,
+        devnet.DEVNET.list_cases,
+    ),
+    Handler(
+        "execution_development",
+        f"Development networks and their test controls.\n{_FORMAT}{CODE_DESCRIPTION}",
+        run_blocks,
+        development.DEVELOPMENT.list_cases,
+    ),
+    Handler(
+        "execution_clients",
+        "Client rollups. The executor has no client, so it disputes nothing and its own receipt root is zero."
+        f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        clients.CLIENTS.list_cases,
     ),
     Handler("execution_genesis", _GENESIS, run_genesis, genesis.list_cases),
 ]

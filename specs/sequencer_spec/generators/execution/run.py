@@ -13,13 +13,14 @@ from sequencer_spec.execution.commitment import (
     list_execution_entries,
     list_unresolved,
 )
+from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.executor import Executor
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.state import ChainState, Decision, Environment
 from sequencer_spec.execution.vm import BlockPosition, State
 from sequencer_spec.generators.case import Json, from_hex, to_hex
+from sequencer_spec.generators.code_results import read_results
 from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
-from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
@@ -72,8 +73,8 @@ EXECUTOR_DESCRIPTION = """
 class Chain:
     """The specification's state, and the commitment of the latest block."""
 
-    def __init__(self, genesis: Genesis, executes: RollupId | None = None) -> None:
-        self.state = make_genesis_state(genesis, Environment(run_program))
+    def __init__(self, genesis: Genesis, executes: RollupId | None = None, run_code: RunCode = refuse_code) -> None:
+        self.state = make_genesis_state(genesis, Environment(run_code))
         self.header = genesis.header
         self.commitment = compute_commitment(self.state, self.header, ZERO_DIGEST)
         self.executor = None if executes is None else Executor(self.state, executes)
@@ -139,7 +140,7 @@ def run_genesis(given: Json) -> Json:
 
 def run_blocks(given: Json) -> Json:
     """Execute the blocks and report on the listed ones."""
-    chain = Chain(decode(from_hex(given["genesis"]), Genesis), given.get("executes"))
+    chain = Chain(decode(from_hex(given["genesis"]), Genesis), given.get("executes"), read_results(given))
     reports = []
     for block in given["blocks"]:
         reports.append(_run_until(chain, block))

@@ -17,6 +17,7 @@ from sequencer_spec.encoding import decode, encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.execution.block import apply_item, begin_block, end_block
 from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.evm.transactions import CodeResult
 from sequencer_spec.execution.executor import make_root_attestation
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.legs import get_inputs, select_outputs
@@ -24,6 +25,7 @@ from sequencer_spec.execution.messages import get_outbox
 from sequencer_spec.execution.state import Environment
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.generators.case import Case, Json, to_hex
+from sequencer_spec.generators.code_results import record_results, render_results
 from sequencer_spec.generators.evm_programs import run_program
 from sequencer_spec.generators.execution.network import (
     ACCOUNTS,
@@ -112,7 +114,11 @@ class Scenario:
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
-        self.state = make_genesis_state(genesis, Environment(run_program))
+        self.code_results: dict[Digest, CodeResult] = {}
+        """By transaction hash. Those that a case does not state are the results of `evm_programs`."""
+        self.state = make_genesis_state(genesis, Environment(record_results(self.code_results, run_program)))
+        self.own_roots: dict[tuple[RollupId, Height], RootAttestation] = {}
+        """The roots that the executors of each client rollup compute."""
         self._view = 0
         """The view of the parent of the next block."""
         self._begin_block(1)
@@ -164,6 +170,8 @@ class Scenario:
         end_block(state)
         self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in state.decisions}
         self._outboxes |= {(rollup, height): get_outbox(state) for rollup, state in state.states.items()}
+        for rollup in state.list_client_rollups(state.base):
+            self.own_roots[rollup, height] = make_root_attestation(state, rollup)
         if DELTA in state.base:
             self._roots[height] = make_root_attestation(state, DELTA)
 
@@ -395,7 +403,9 @@ class Suite:
                 given["text"] = text
             if executes is not None:
                 given["executes"] = executes
-            yield Case(name, rules, given | {"blocks": scenario.blocks}, is_negative)
+            yield Case(
+                name, rules, given | {"blocks": scenario.blocks} | render_results(scenario.code_results), is_negative
+            )
 
 
 def _describe_options(options: Mapping[str, Any]) -> str:

@@ -239,3 +239,15 @@ def _(s: Scenario) -> None:
     for _ in range(8):
         s.bundle(PAY, within=0)
     s.bundle(PAY, within=0, expect="GAS_FULL")
+
+
+@VALIDITY.case("1,024 steps that are not final admit only escapes", "Z8.2", has_l1=True, executes=None)
+def _(s: Scenario) -> None:
+    for count in (*[64] * 15, 63):
+        with s.segment():
+            for _ in range(count):
+                s.entry(deposit(DELTA, BOB, 1), "deposit")
+        s.advance()
+    s.yes(s.bundle(PAY))
+    s.bundle(PAY, expect="PENDING_FULL")
+    s.bundle(PAY, within=0)

@@ -1,0 +1,100 @@
+"""The snapshots of a development network, which are positions in a log of overwritten values (A44)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgpack
+
+from sequencer_spec.encoding import U64, decode, encode
+from sequencer_spec.execution.legs import find_writes
+from sequencer_spec.execution.quotas import SYSTEM, measure_change
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.execution.vm import State, write_all
+from sequencer_spec.types.primitives import MAX_VALUE_BYTES, RollupId
+
+LOG_KEY = "development/undo"
+
+
+class Clock(NamedTuple):
+    """A clock that showed `value_ms` at the sequencer's time `set_ms`."""
+
+    value_ms: U64 = 0
+    set_ms: U64 = 0
+    is_stopped: bool = False
+
+
+class Snapshot(NamedTuple):
+    """The number of chunks in the log and the clock at one point, and the id of the snapshot before it or 0."""
+
+    chunks: U64
+    clock: Clock
+    previous_id: U64
+
+
+class UndoLog(NamedTuple):
+    """The id of the newest snapshot or 0, the number of chunks, and the size of the chunks and the snapshots."""
+
+    newest_id: U64 = 0
+    chunks: U64 = 0
+    size: U64 = 0
+
+
+def get_log(state: ChainState) -> UndoLog:
+    """Return the head of the log (A44)."""
+    stored = state.development.get(LOG_KEY)
+    return decode(stored, UndoLog) if isinstance(stored, bytes) else UndoLog()
+
+
+def update_log(state: ChainState, writes: State, newest_id: int, chunks: int) -> None:
+    """Write or delete chunks and snapshots, which count towards the size of the system state (A44)."""
+    growth = measure_change(state.development, writes)
+    state.quotas.sizes[SYSTEM] += growth
+    write_all(state.development, writes | {LOG_KEY: encode(UndoLog(newest_id, chunks, get_log(state).size + growth))})
+
+
+def has_snapshot(state: ChainState, snapshot_id: int) -> bool:
+    """Return whether the snapshot was taken and has not been discarded (A44)."""
+    return f"development/snapshot/{snapshot_id}" in state.development
+
+
+def add_snapshot(state: ChainState, snapshot_id: int, clock: Clock) -> None:
+    """Record the current end of the log (A44)."""
+    log = get_log(state)
+    writes: State = {f"development/snapshot/{snapshot_id}": encode(Snapshot(log.chunks, clock, log.newest_id))}
+    update_log(state, writes, snapshot_id, log.chunks)
+
+
+def record_overwritten_values(state: ChainState) -> None:
+    """Append what this height has overwritten while a snapshot exists. A log that gets too large is dropped (A44)."""
+    log = get_log(state)
+    if log.newest_id == 0:
+        return
+    data = b""
+    for rollup, before in state.evm_states_before.items():
+        for key in sorted(find_writes(before, state.evms[rollup].state)):
+            data += encode((rollup, key, before.get(key)))
+    chunks = [data[start : start + MAX_VALUE_BYTES] for start in range(0, len(data), MAX_VALUE_BYTES)]
+    writes: State = {f"{LOG_KEY}/{number}": chunk for number, chunk in enumerate(chunks, log.chunks)}
+    update_log(state, writes, log.newest_id, log.chunks + len(chunks))
+    if get_log(state).size > state.quotas.limits[SYSTEM] // 2:
+        discard_snapshots(state, 1)
+
+
+def discard_snapshots(state: ChainState, first_id: int) -> tuple[Clock, dict[RollupId, State]]:
+    """Remove the snapshots from this id on. Return the oldest one's clock, and the writes that restore it (A44)."""
+    log, deletions = get_log(state), State()
+    newest_id = log.newest_id
+    while newest_id >= first_id:
+        key = f"development/snapshot/{newest_id}"
+        snapshot: Snapshot = decode(bytes(state.development[key]), Snapshot)
+        deletions[key], newest_id = 0, snapshot.previous_id
+    records = msgpack.Unpacker()
+    for number in range(snapshot.chunks, log.chunks):
+        records.feed(state.development[f"{LOG_KEY}/{number}"])
+        deletions[f"{LOG_KEY}/{number}"] = 0
+    update_log(state, deletions, newest_id, snapshot.chunks)
+    writes: dict[RollupId, State] = {rollup: {} for rollup in state.evms}
+    for rollup, key, value in records:
+        writes[rollup].setdefault(key, value or 0)  # The first record of a key has its oldest value.
+    return snapshot.clock, writes

@@ -1,0 +1,71 @@
+"""Cases for the state that an executor of a client rollup derives from the log (A38), and for last changes (A49)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sequencer_spec.generators.execution.network import ALPHA, BOB, DELTA, EPSILON
+from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
+from sequencer_spec.generators.execution.wrappers import CLIENT, make_ethereum_genesis, make_plain_leg, pay, wrap
+from sequencer_spec.generators.samples import fill
+
+CLIENTS = Suite(make_ethereum_genesis, executes=CLIENT)
+
+
+def _publish(s: Scenario, nonce: int, gas: int = 50_000) -> None:
+    s.bundle(make_plain_leg(pay(CLIENT, nonce, gas=gas), rollup=CLIENT))
+
+
+@CLIENTS.case("a block takes the items of its second, and is sealed once they are decided", "A38.1 A49.1")
+def _(s: Scenario) -> None:
+    _publish(s, 0)
+    wrap(s, pay(CLIENT, 1), deps=[fill(1)], expect="DEP:*")
+    slow = wrap(s, pay(CLIENT, 1), expect="NO:client:*")
+    s.advance()
+    dep = s.bundle(fail(DELTA), expect="NO:delta:*")
+    wrap(s, pay(CLIENT, 1), deps=[dep], expect="DEP:*")
+    _publish(s, 1)
+    s.advance(restart=True)
+    s.no(dep)
+    s.advance()
+    s.no(slow, CLIENT, "REVERT@legs[0]")
+    s.advance()
+    s.yes(wrap(s, pay(CLIENT, 2)), CLIENT)
+    s.advance()
+
+
+@CLIENTS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
+def _(s: Scenario) -> None:
+    for nonce, gas in enumerate((4_000_000, 4_388_609)):
+        _publish(s, nonce, gas)
+    s.advance()
+    _publish(s, 2, 3_999_999)
+    _publish(s, 3)
+    s.advance()
+    s.advance()
+
+
+@CLIENTS.case("certified roots replace the blocks that were sealed by their height", "A38.6")
+def _(s: Scenario) -> None:
+    roots = []
+    for nonce in range(4):
+        _publish(s, nonce)
+        s.advance()
+        roots.append(replace(s.own_roots[CLIENT, nonce + 1], receipt_root=fill(nonce + 1)))
+    for each in (roots[0], roots[2]):
+        s.certify(each, f"roots of height {each.height}")
+        s.advance(restart=True)
+
+
+@CLIENTS.case("a commit and a delivery in either direction change a rollup, but an abort does not", "A49.1")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(DELTA, op("send", ALPHA, "usd", BOB, 5)), leg(ALPHA, op("send", EPSILON, "usd", BOB, 6)))
+    s.advance()
+    s.yes(bundle)
+    s.advance()
+    s.no(s.bundle(fail(DELTA), put(EPSILON), expect="NO:delta:*"))
+    s.roots(2)
+    s.advance()
+    s.deliver(DELTA, 2)
+    s.advance()
+    s.deliver(ALPHA, 2)
