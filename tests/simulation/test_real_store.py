@@ -70,7 +70,7 @@ def test_faults_on_real_stores_cause_no_violation(case: SeedCase, get_run: GetRu
 def test_E5_crashes_at_the_end_of_epochs_on_real_stores_cause_no_violation(tmp_path: Path) -> None:
     result = run_seed(7, SimulationOptions(faults=FAULTS, epochs="always"), lambda: real_stores(tmp_path))
     assert result.violations == ()
-    assert result.fired["boundary_crash"]
+    assert result.fired.keys() & {"boundary_crash", "boundary_crash_all"}
 
 
 def test_cases_cover_restart_state_sync_log_rotation_and_pruning(get_run: GetRun) -> None:

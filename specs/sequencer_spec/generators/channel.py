@@ -17,7 +17,9 @@ def _run(given: Json) -> Json:
     for index, step in enumerate(given["steps"]):
         try:
             if step["event"] == "frame":
-                spec.receive_frame(channel, spec.Frame(*step["header"], from_hex(step["body"]) + bytes(step["zeros"])))
+                version, kind, flags, stream, value = step["header"]
+                body = from_hex(step["body"]) + bytes(step["zeros"])
+                spec.receive_frame(channel, spec.Frame(version, kind, flags, stream, value, body))
             elif step["event"] == "interval":
                 spec.end_interval(channel)
             else:
